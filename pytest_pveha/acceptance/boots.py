@@ -25,7 +25,7 @@ def timed_in(site: Evidence, sid: str) -> SourceRun | None:
 
 
 def lacked_alone(site: Evidence, sid: str) -> Sequence[str]:
-    """Return the services without which the guest's newest restored copy came up."""
+    """Return the services without which the guest's newest restored copy came up, also one of version 0.7."""
     for run in reversed(site.runs):
         boot = run.entry.times.boots.get(sid)
         if boot is not None and boot.lacked_alone is not None:
@@ -60,4 +60,5 @@ def had_boot(site: Evidence, sid: str, run: SourceRun) -> bool:
 
 def _is_fast_enough(forecast: GuestRecovery) -> bool:
     is_timed = forecast.boot is not None and not (forecast.was_still_booting or forecast.boot.missing)
-    return is_timed and forecast.in_time not in (InTime.NO, InTime.MAYBE)
+    rto = forecast.outlook.rto
+    return is_timed and forecast.in_time is not InTime.NO and (rto is None or forecast.latest <= rto)

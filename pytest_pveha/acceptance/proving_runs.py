@@ -10,6 +10,7 @@ from typing import Final
 from pytest_pveha.acceptance.model import Requirement, Status, StatusOf
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import Lack, ProofGap
+from pytest_pveha.acceptance.proving.guest_needs import SEEN_IN_A_COPY
 from pytest_pveha.acceptance.proving.guest_obstacles import BootTiming
 from pytest_pveha.acceptance.proving.guests import Guest, guests_of
 from pytest_pveha.acceptance.proving.restores import restorable, restore_test
@@ -200,9 +201,13 @@ class _Runs:
         if self.site.inventory.model.standby is not None:
             return QUICK_RUN  # it has the drill
         guest, gap = self._guests[requirement.id], requirement.gap
+        if gap is None and requirement.since is guest.renewable_copy:
+            return ProvingRun(restore=guest.sid)
         if gap is None:
             boot_expires_first = requirement.since is guest.boot_timed_in
             return self._timing(guest) if boot_expires_first else QUICK_RUN
+        if gap.lacks is Lack.COPY or gap.code in SEEN_IN_A_COPY:
+            return ProvingRun(restore=guest.sid)
         if gap.lacks is Lack.BOOT:
             return self._timing(guest) or ProvingRun(restore=guest.sid)
         if gap.code is gaps.TRIAL_DUE:
@@ -235,7 +240,7 @@ class _Runs:
                 run = self._timing(guest) or QUICK_RUN
             case gaps.MAY_MISS_RTO | gaps.BOOT_UNFINISHED:
                 run = self._timing(guest)
-            case gaps.RESTORE_RULED_OUT | gaps.COPY_LACKS_SERVICES:
+            case gaps.RESTORE_RULED_OUT:
                 run = ProvingRun(restore=guest.sid)
             case gaps.BOOT_UNSEEN:
                 run = ProvingRun(node=guest.present.node)

@@ -11,6 +11,8 @@ from pytest_pveha.acceptance.boots import had_boot, has_boot, timed_in
 from pytest_pveha.acceptance.exceptions import excepted
 from pytest_pveha.acceptance.model import READY, Status
 from pytest_pveha.acceptance.node_turns import nodes_to_lose
+from pytest_pveha.acceptance.proving.gaps import NEED_DID_NOT_JOIN
+from pytest_pveha.acceptance.proving.guest_needs import SEEN_IN_A_COPY
 from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.proving_runs import (
     BACKUP_TRIAL,
@@ -437,8 +439,9 @@ class _Job:
         A standby gets ``TRIES`` drills. A failover is asked for only if it may show something new about the guest.
         """
         expiring = self.status.expiring
+        repaired = {guest.id for guest in self.record.of(Kind.GUEST) if may_be_repaired(self.site, guest)}
         for guest in self.status.of(Kind.GUEST):
-            proving_run = guest.retry if guest in expiring else guest.proving_run
+            proving_run = guest.retry if guest in expiring or guest.id in repaired else guest.proving_run
             if (
                 proving_run is None or proving_run.test or proving_run.only_reads
             ):  # a failed test has a reason of its own
@@ -470,7 +473,7 @@ class _Job:
     def _restore(self, guest: AdvisedRequirement, sid: str) -> Iterator[_Reason]:
         """Yield the restore of ``sid`` for the guest if it is selected, or as given up after ``TRIES`` runs in vain."""
         test = restore_test(sid)
-        if restores_in_vain(self.site, sid) >= TRIES:
+        if restores_in_vain(self.site, sid, of_newest_backup=guest.has_gap(*SEEN_IN_A_COPY)) >= TRIES:
             if without_target(test) in self._attempts:
                 text = f"The last {TRIES} restores of {guest.name} didn't prove it."
                 yield _Reason(text, is_given_up=True, restore=test)
@@ -487,9 +490,19 @@ def _classic_of(status: AdvisedStatus, test: str) -> AdvisedRequirement | None:
     return next((classic for classic in status.of(Kind.TEST) if classic.id in ids), None)
 
 
-def restores_in_vain(site: Evidence, sid: str) -> int:
+def may_be_repaired(site: Evidence, guest: AdvisedRequirement) -> bool:
+    """Return whether a new copy may show that the guest's obstacle is gone. The signer's exception ends the tries."""
+    copied_in = site.copied_in(guest.id)
+    if copied_in is None or guest.state is not State.UNPROVABLE or not guest.has_gap(*SEEN_IN_A_COPY):
+        return False
+    may_have_consent = guest.has_gap(NEED_DID_NOT_JOIN) and not site.would_repeat(copied_in)
+    return may_have_consent or site.is_backed_up_since(guest.id, copied_in)
+
+
+def restores_in_vain(site: Evidence, sid: str, *, of_newest_backup: bool = False) -> int:
     """Return how many runs have tried to restore the guest since it, the cluster or the inventory last changed."""
-    return sum(restore_test(sid) in _attempted(run) and _saw_guest_as_now(site, run, sid) for run in site.tries)
+    runs = [run for run in site.tries if not (of_newest_backup and site.is_backed_up_since(sid, run))]
+    return sum(restore_test(sid) in _attempted(run) and _saw_guest_as_now(site, run, sid) for run in runs)
 
 
 def _needs_no_run(classic: AdvisedRequirement) -> bool:
@@ -532,6 +545,10 @@ def _saw_guest_as_now(site: Evidence, run: SourceRun, sid: str) -> bool:
         return True
     # ``untried``: new networks, storages or nodes
     if site.untried(forecast) or site.changed_hardware(sid, forecast.outlook.settings):
+        return False
+    answer = site.answers.get(sid)
+    has_more_company = answer and answer.forecast.outlook.starts_together > forecast.outlook.starts_together > 0
+    if has_more_company or site.new_needs_since(sid, run):
         return False
     # a tag can change the RTO without an edit of the inventory
     return not site.waits_too_long(forecast) and site.rtos.get(sid) in (None, forecast.outlook.rto)

@@ -16,6 +16,7 @@ from pytest_pveha.acceptance.exceptions import carried_over, excepted, given_tod
 from pytest_pveha.acceptance.model import Requirement, Status, StatusOf
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.classic_tests import classic_tests
+from pytest_pveha.acceptance.proving.guest_needs import with_proven_needs
 from pytest_pveha.acceptance.proving.guest_obstacles import with_obstacle
 from pytest_pveha.acceptance.proving.guests import guests_of
 from pytest_pveha.acceptance.proving.nodes import Nodes
@@ -69,6 +70,8 @@ def evaluate(
         requirements, testable_nodes = list(standby_guests(site)), frozenset()
     requirements = [requirement.as_foreseen(foreseen) for requirement in requirements]
     requirements = with_objections(site, requirements)
+    if site.inventory.model.standby is None:
+        requirements = list(with_proven_needs(site, requirements))
     requirements += other_tests(site)
     requirements = _with_guest_names(site, requirements)
     exceptions = _lasting_exceptions(site, earlier, requirements) if earlier else {}

@@ -39,8 +39,8 @@ def rows(record: Record) -> Iterator[list[str]]:
         yield [words.as_sentence(", ".join(faults)), targets]
     if _has_tried_backups_on_one_node(record):
         yield ["Backups or restores that fail only on some nodes.\nThe backup trial took one node.", "the other nodes"]
-    if how := _how_boots_were_timed(record):
-        yield [f"Many guests that boot at once, and may slow each other down.\n{how}", "the cluster"]
+    if sids := _booted_with_fewer(record):
+        yield ["A boot with as many guests as HA may start at once, which may slow it down.", _whom(record, sids)]
     if not record.completeness.of(Kind.GUEST) and not record.standby:
         yield ["A VLAN that is no VNet, and that neither a guest nor test_guests.try_vlans names.", "later guests"]
     yield ["The loss of the whole site's power, and the start of all nodes and guests after it.", "the cluster"]
@@ -61,11 +61,11 @@ def _has_tried_backups_on_one_node(record: Record) -> bool:
     return BACKUP_TRIAL in passed and len(record.nodes) > 1 and not on_each_node <= passed
 
 
-def _how_boots_were_timed(record: Record) -> str:
-    """Return how the guests booted when they were timed; empty if they may have booted together after a crash."""
-    methods = {guest.boot.by for guest in record.forecasts if guest.outlook.ha and guest.boot}
-    of_copies = "Restored copies were timed one at a time." if methods - {Timed.RESTART} else ""
-    were_moved = Timed.RESTART in methods and record.test_guests
-    return words.joined(
-        of_copies, "Guests that restart when they move were timed a few at a time." if were_moved else ""
-    )
+def _booted_with_fewer(record: Record) -> list[str]:
+    """Return the guests that were timed in a small group. Without test guests, a restart may have been a failover."""
+    sids = []
+    for guest in record.forecasts:
+        is_timed_by_us = guest.boot is not None and (guest.boot.by != Timed.RESTART or record.test_guests)
+        if guest.outlook.ha and guest.booted_with_fewer and is_timed_by_us:
+            sids.append(guest.sid)
+    return sids

@@ -14,7 +14,7 @@ from pytest_pveha.acceptance.proving_runs import (
     needed_runs,
     with_proving_runs,
 )
-from pytest_pveha.acceptance.repetition import restores_in_vain
+from pytest_pveha.acceptance.repetition import may_be_repaired, restores_in_vain
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.faults.crash import DaemonKilled, DaemonsFrozen
 from pytest_pveha.results.history import History
@@ -61,6 +61,7 @@ def due_tests(status: AdvisedStatus) -> frozenset[str]:
     if not sids:  # otherwise one of those restores proves the classic test too
         sids = {proving_run.restore for proving_run in needed_runs(status, Kind.TEST)} - {""}
     due = {restore_test(sid) for sid in sids if restores_in_vain(site, sid) < TRIES}
+    due |= {restore_test(guest.id) for guest in status.of(Kind.GUEST) if may_be_repaired(site, guest)}
     for result in site.fresh:
         if result.outcome not in (Outcome.ACCEPTED, Outcome.NOT_PROVEN):
             due.add(result.id)

@@ -43,7 +43,7 @@ _PROBE: Final = {
 }
 _RESTORE: Final = {
     **_whole("ids", "storage", "node", "live", "checksum_file", "required", "check_inside", "budget", "whole_tiers"),
-    "guests": {_EACH: {**_whole("checksum_file", "data_size"), "command": _COMMAND}},
+    "guests": {_EACH: {**_whole("checksum_file", "data_size", "needs"), "command": _COMMAND}},
 }
 KEPT: Final[Mapping[str, Any]] = {
     **_whole("find_guests", "objectives", "production", "ceph", "standby", "replication", "waivers", "levels", "feeds"),

@@ -428,6 +428,7 @@ def standby_is_only_that(inventory: Inventory) -> Iterator[InventoryFinding]:
         return
     keys: list[Where] = [(key,) for key in _NEED_AN_ORIGINAL if getattr(restore, key)]
     keys += [("guests", sid, "checksum_file") for sid, own in restore.guests.items() if own.checksum_file]
+    keys += [("guests", sid, "needs") for sid, own in restore.guests.items() if own.needs]
     for where in keys:
         yield InventoryFinding(("backup", "restore", *where), "doesn't apply to a standby; remove it")
     for sid in restore.guests:

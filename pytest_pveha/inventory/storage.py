@@ -17,6 +17,7 @@ from pytest_pveha.inventory.values import (
     FilePath,
     Fingerprint,
     GuestIdText,
+    IpAddress,
     Label,
     NodeName,
     Port,
@@ -109,6 +110,10 @@ class RestoredGuest(Block):
     data_size: Size | None = None
     """The most data that its disks hold. On a thin storage, a restore then needs only this much room instead of the
     disks' size. The run stops a restore that fills the storage to 85% all the same."""
+    needs: tuple[IpAddress, ...] = ()
+    """Machines outside the cluster without which its services don't start, such as a NAS. With this you state that it
+    needs nothing else, and that they don't fail with a node. A restart then proves it. A guest's address has no
+    effect."""
 
 
 class Restore(Block):

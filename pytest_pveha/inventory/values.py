@@ -348,6 +348,16 @@ def _cidr(value: object) -> str:
         ) from None
 
 
+def _ip_address(value: object) -> str:
+    text = _text(value, "an IP address")
+    try:
+        return str(ip_address(text))
+    except ValueError:
+        raise ValueError(f'{said(text)} is not usable; expected an IP address, like "192.0.2.5"') from None
+
+
+IpAddress = Annotated[str, BeforeValidator(_ip_address), WithJsonSchema({"type": "string", "minLength": 1})]
+
 Cidr = Annotated[str, BeforeValidator(_cidr), WithJsonSchema({"type": "string", "pattern": "^.+/\\d+$"})]
 
 

@@ -5,11 +5,12 @@ Method: contributing/judging.md.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from math import ceil
 from typing import Final
 
+from pytest_pveha.judge.needs import Needs, are_kept_apart
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED
 from pytest_pveha.judge.stored_come_back import ComeBack, GuestComeBack, InTime
 from pytest_pveha.logbook.kinds import GuestOutlook, RecoveryTimes, Timed
@@ -50,6 +51,8 @@ class GuestRecovery:
     """Whether it responded on each of its recovery nodes after a failover."""
     stale: str | None = None
     """In a record: why these facts no longer prove the guest."""
+    needed: Mapping[str, GuestRecovery] = field(default_factory=dict)
+    """All guests that it needs, directly or through others, each without its own ``needed``. See ``with_needs``."""
 
     # --- the sum
 
@@ -77,12 +80,99 @@ class GuestRecovery:
     @property
     def latest(self) -> float:
         """The longest expected recovery, if HA restarts it. A boot that was never measured adds nothing."""
-        return round(longest_failover(self.failovers) + self.waits + (self.boot.high if self.boot else 0.0), 1)
+        return self._latest(is_stretched=True)
+
+    @property
+    def latest_as_timed(self) -> float:
+        """The same if HA started no more guests at once than when the boots were timed."""
+        return self._latest(is_stretched=False)
+
+    def _latest(self, *, is_stretched: bool) -> float:
+        """A guest is back no sooner than what it needs, wherever that runs, because guests move."""
+        own = self._own_latest(is_stretched=is_stretched)
+        if not self.needed:
+            return own
+        return round(max(own, self._needs_are_back(is_stretched=is_stretched) + self.needs.resumes), 1)
+
+    def _own_latest(self, *, is_stretched: bool) -> float:
+        boot = self.boot.high if self.boot else 0.0
+        return round(longest_failover(self.failovers) + self.waits + boot * (self.stretch if is_stretched else 1), 1)
+
+    def _needs_are_back(self, *, is_stretched: bool) -> float:
+        others = self.needed.values()
+        # one that needs this guest in turn is back only after this one's own boot
+        boots = [*others, self] if any(self.sid in other.needs.guests for other in others) else others
+        timed = [guest for guest in boots if not (guest.boot and guest.boot.missing)]  # others are never proven
+        last_boot = max((guest._own_latest(is_stretched=is_stretched) for guest in timed), default=0.0)
+        return last_boot + sum(other.needs.resumes for other in others)
+
+    @property
+    def booted_with(self) -> int:
+        """How many copies were started at once when its boot was timed, with its own; 1 also for a restart."""
+        return self.boot.shared.copies if self.boot and self.boot.shared else 1
+
+    @property
+    def stretch(self) -> float:
+        """The factor by which more guests start with it than when it was timed. At worst, boots share one resource."""
+        if self.boot is None or not self.boot.starts_together:
+            return 1.0
+        return max(1.0, self.outlook.starts_together / max(self.booted_with, self.boot.starts_together))
+
+    @property
+    def booted_with_fewer(self) -> bool:
+        """Whether HA may start more guests with it than we did. Runs before version 0.8 don't know how many."""
+        return not 0 < self.outlook.starts_together <= self.booted_with
 
     @property
     def mostly_waits(self) -> bool:
         """Whether it waits longer for a free worker and for its mounts than its measured boot takes."""
         return self.boot is not None and not self.was_still_booting and self.waits > self.boot.high
+
+    # --- what it needs
+
+    @property
+    def needs(self) -> Needs:
+        return Needs.of(self.boot, self.outlook.outside_needs)
+
+    @property
+    def lacked(self) -> list[str]:
+        """What its copy lacked, unless the inventory names the machines for that, and a restart has brought it back."""
+        boot = self.boot
+        if boot is None:
+            return []
+        is_whole = boot.ended and boot.services is not None and boot.services.compared and not boot.missing
+        if self.needs.is_declared and boot.by == Timed.RESTART and is_whole:
+            return []
+        return list(boot.lacked_alone or ())
+
+    @property
+    def not_kept_apart(self) -> list[str]:
+        """The guests that it needs, and that may fail together with it."""
+        return [sid for sid, other in self.needed.items() if not are_kept_apart(self.outlook, sid, other.outlook)]
+
+    @property
+    def may_give_up(self) -> bool:
+        return self.needs.gives_up and bool(self.not_kept_apart)
+
+    @property
+    def may_wait_longer(self) -> bool:
+        """Whether it may have to wait for its needs longer than its copy was seen to."""
+        if self.needs.gives_up or not self.not_kept_apart:
+            return False
+        earliest_start = self.earliest - self.shortest_boot
+        return self._needs_are_back(is_stretched=True) - earliest_start > self.needs.waited
+
+    @property
+    def unproven_needs(self) -> list[str]:
+        """The guests that it needs, and whose own facts don't prove them."""
+        linked = with_needs([self, *self.needed.values()])
+        return [sid for sid in self.needed if not linked[sid]._is_proven_but_for_its_needs]
+
+    @property
+    def _is_proven_but_for_its_needs(self) -> bool:
+        if not self.outlook.ha or self.outlook.why or self.unseen or self.missing_memory:
+            return False
+        return self._in_time_by_itself in (InTime.YES, InTime.ONLY_AGENT)
 
     # --- the answer
 
@@ -103,14 +193,23 @@ class GuestRecovery:
     @property
     def in_time(self) -> InTime:
         """Whether the guest would be back within its RTO. Only measured times can say "yes" or "no"."""
+        answer = self._in_time_by_itself
+        if answer in (InTime.YES, InTime.ONLY_AGENT) and self.needed and self.unproven_needs:
+            return InTime.UNKNOWN
+        return answer
+
+    @property
+    def _in_time_by_itself(self) -> InTime:
         rto, boot = self.outlook.rto, self.boot
         if rto is None or not self.outlook.restarts or self.stale is not None:
             return InTime.UNKNOWN
         if self.at_least > rto:
             return InTime.NO
-        if self.latest > rto or self.was_still_booting:
+        if self.latest_as_timed > rto or self.was_still_booting:
             return InTime.MAYBE
-        if boot is None or boot.missing or boot.lacked_alone or not self.failovers or self.doubt:
+        if boot is None or boot.missing or self.lacked or not self.failovers or self.doubt:
+            return InTime.UNKNOWN
+        if self.latest > rto or self.needs.absent_guests or self.may_give_up or self.may_wait_longer:
             return InTime.UNKNOWN
         return InTime.YES if boot.ended else InTime.ONLY_AGENT
 
@@ -162,11 +261,15 @@ class GuestRecovery:
             uses=outlook.uses,
             hosts=outlook.hosts,
             settings=outlook.settings or None,
-            waits=self.waits if outlook.settings else None,
+            waits=self.waits if outlook.settings or self.needed else None,
             late_mounts=outlook.late_mounts,
             start_unseen=outlook.start_unseen,
             lacks_memory=self.missing_memory,
             came_back_lacking=outlook.lacks_memory - self.missing_memory,
+            starts_together=outlook.starts_together,
+            kept_from=outlook.kept_from,
+            confined_to=outlook.confined_to,
+            outside_needs=outlook.outside_needs,
         )
 
     @classmethod
@@ -186,9 +289,14 @@ class GuestRecovery:
             hosts=row.hosts,
             start_unseen=row.start_unseen,
             lacks_memory=row.lacks_memory or row.came_back_lacking,
+            starts_together=row.starts_together,
+            kept_from=row.kept_from,
+            confined_to=row.confined_to,
+            outside_needs=row.outside_needs,
         )
         recovery = cls(row.guest, outlook, failovers, row.boot, row.shown, row.doubt, bool(row.came_back_lacking))
-        if row.expected and row.expected[-1] > recovery.latest:  # older rows have their waits only in the total
+        # older rows have their waits only in the total
+        if row.expected and row.expected[-1] > recovery.latest and not recovery.needs.guests:
             waits = recovery.waits + row.expected[-1] - recovery.latest
             return replace(recovery, outlook=replace(outlook, waits=waits))
         return recovery
@@ -196,4 +304,22 @@ class GuestRecovery:
 
 def recoveries_of(come_back: ComeBack | None) -> list[GuestRecovery]:
     """Return the guests of a verdict."""
-    return [GuestRecovery.of(row, come_back.failovers) for row in come_back.guests] if come_back else []
+    if come_back is None:
+        return []
+    return list(with_needs(GuestRecovery.of(row, come_back.failovers) for row in come_back.guests).values())
+
+
+def with_needs(guests: Iterable[GuestRecovery]) -> dict[str, GuestRecovery]:
+    """Return a site's guests by id, each with all that it needs. A need that isn't among them is never proven."""
+    known = {guest.sid: replace(guest, needed={}) if guest.needed else guest for guest in guests}
+    linked = {}
+    for sid, guest in known.items():
+        needed: dict[str, GuestRecovery] = {}
+        waiting = list(guest.needs.guests)
+        while waiting:
+            other = waiting.pop()
+            if other != sid and other not in needed:
+                needed[other] = known.get(other) or GuestRecovery(other, GuestOutlook())
+                waiting += needed[other].needs.guests
+        linked[sid] = replace(guest, needed=dict(sorted(needed.items()))) if needed else guest
+    return linked

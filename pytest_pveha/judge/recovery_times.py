@@ -20,7 +20,16 @@ from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.outages import OBSERVES, asked_by, readdressed, timing_probes
 from pytest_pveha.judge.phases import first_start, reassigned
 from pytest_pveha.judge.records import RunFacts, TestFacts, strings
-from pytest_pveha.logbook.kinds import NEVER, BootLine, GuestOutlook, RecoveryTimes, Services, Timed
+from pytest_pveha.logbook.kinds import (
+    NEVER,
+    BootLine,
+    GroupBoot,
+    GuestOutlook,
+    RecoveryTimes,
+    Services,
+    SharedBoot,
+    Timed,
+)
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.crashed_disks import mount_wait, without_mounts
 from pytest_pveha.terms.expectations import BOOTED, COPY_BOOTS, COPY_RUNS, copy_state, system_state
@@ -60,6 +69,8 @@ def _boot_times(facts: RunFacts) -> dict[str, Timed]:
         elif _shows_more(of_copy, boots[sid]):
             # the copy has timed the part of the boot that the restart didn't
             boots[sid] = _completed(boots[sid], of_copy)
+        if shared := _in_largest_group(not_live):
+            boots[sid] = replace(boots[sid], high=max(boots[sid].high, shared.high), shared=shared)
     for test in facts.tests.values():
         for line in test.boots:
             if line.afterwards and line.ended and line.guest in restarts_by_guest:
@@ -67,27 +78,53 @@ def _boot_times(facts: RunFacts) -> dict[str, Timed]:
     for sid, services in _lost_by_restarts(facts).items():  # that counts even if the boot wasn't timed
         boot = boots.get(sid, Timed(high=0.0, run=facts.opened.run))
         boots[sid] = replace(boot, by=Timed.RESTART, services=services)
-    for sid, services in _offered_by_copies(facts).items():
-        if services.missing:  # that counts even if the copy's boot wasn't timed
-            boots.setdefault(sid, Timed(high=0.0, run=facts.opened.run, by=Timed.COPY, services=services))
+    for sid, line in _ends_of_copies(facts).items():
+        if line.services and line.services.missing:  # that counts even if the copy's boot wasn't timed
+            boots.setdefault(sid, Timed(high=0.0, run=facts.opened.run, by=Timed.COPY, services=line.services))
         if sid in boots:
-            boots[sid] = replace(boots[sid], lacked_alone=services.missing)
+            boots[sid] = _with_facts_of_copy(boots[sid], line)
+    for sid in boots.keys() & guests.keys():
+        boots[sid] = replace(boots[sid], starts_together=guests[sid].starts_together)
     return boots
 
 
-def _offered_by_copies(facts: RunFacts) -> dict[str, Services]:
-    """Return what each copy offered that we compared with its original. One that lacked a service outweighs others."""
-    offered: dict[str, Services] = {}
+def _in_largest_group(copies: Sequence[Timed]) -> SharedBoot | None:
+    """Return the slowest of the boots that copies completed among others, with the size of the largest group."""
+    timings = [timed for timed in copies if timed.group and timed.group.copies > 1]
+    timings = [timed for timed in timings if not (timed.missing or timed.unfinished)]
+    if not timings:
+        return None
+    largest = max(timed.group.copies for timed in timings if timed.group)
+    return SharedBoot(largest, max(timed.high for timed in timings), timings[0].run)
+
+
+def _with_facts_of_copy(boot: Timed, line: BootLine) -> Timed:
+    services, group = line.services or Services(), line.group
+    if group and services.not_enabled:  # that explains the loss, whichever machines the copy happened to ask
+        group = replace(group, unmet=())
+    lacked = services.missing if _was_compared(line) else None
+    return replace(boot, lacked_alone=lacked, group=group, not_enabled=services.not_enabled)
+
+
+def _was_compared(line: BootLine) -> bool:
+    return line.services is not None and (bool(line.services.missing) or (line.ended and line.services.compared))
+
+
+def _ends_of_copies(facts: RunFacts) -> dict[str, BootLine]:
+    """Return for each guest the line of its copy that says most: a lacking service, then needs, then a comparison."""
+    lines: dict[str, list[BootLine]] = {}
     for test in facts.tests.values():
         restored_live = {fault.restores for fault in test.faults if fault.params.get("live")}
         for line in test.boots:
-            if not line.of_copy or line.services is None or line.guest in restored_live:
-                continue
-            if line.services.missing:
-                offered[line.guest] = line.services
-            elif line.ended and line.services.compared:
-                offered.setdefault(line.guest, line.services)
-    return offered
+            if line.of_copy and line.guest not in restored_live and (line.group or _was_compared(line)):
+                lines.setdefault(line.guest, []).append(line)
+    return {sid: max(reversed(its_lines), key=_weight) for sid, its_lines in lines.items()}
+
+
+def _weight(line: BootLine) -> tuple[bool, ...]:
+    group = line.group or GroupBoot()
+    lacks_a_service = bool(line.services and line.services.missing)
+    return lacks_a_service, bool(group.unmet), group.gives_up, bool(group.needs), _was_compared(line)
 
 
 def _lost_by_restarts(facts: RunFacts) -> dict[str, Services]:
@@ -128,9 +165,34 @@ def updated(old: RecoveryTimes, new: RecoveryTimes) -> RecoveryTimes:
     boots = dict(old.boots)
     for sid, boot in new.boots.items():
         earlier = old.boots.get(sid)
-        newest_with_copy = boot if earlier is None or boot.lacked_alone is not None else earlier
-        boots[sid] = replace(_newest_boot(earlier, boot), lacked_alone=newest_with_copy.lacked_alone)
+        boots[sid] = boot if earlier is None else _with_copies(_newest_boot(earlier, boot), earlier, boot)
     return RecoveryTimes({**old.failovers, **new.failovers}, boots)
+
+
+def _with_copies(merged: Timed, old: Timed, new: Timed) -> Timed:
+    """Return the merged boot with what the newest copy has shown. That outlasts restarts, and copies that show less."""
+    shows_as_much = new.lacked_alone is not None or (new.group is not None and old.lacked_alone is None)
+    copy = new if shows_as_much else old
+    shared = new.shared if changed_settings(old.settings, new.settings) else _shared_boot(old.shared, new)
+    is_timed_by_old_group = shared is not None and new.group is None
+    return replace(
+        merged,
+        high=max(merged.high, shared.high) if shared else merged.high,
+        lacked_alone=copy.lacked_alone,
+        group=copy.group,
+        not_enabled=copy.not_enabled,
+        shared=shared,
+        starts_together=old.starts_together if is_timed_by_old_group else new.starts_together,
+    )
+
+
+def _shared_boot(old: SharedBoot | None, new: Timed) -> SharedBoot | None:
+    """Return the boot in a group that counts. A smaller group replaces it only if HA starts no more guests."""
+    if old is None or new.group is None or new.missing or new.unfinished:
+        return new.shared or old
+    if new.group.copies >= min(old.copies, new.starts_together or old.copies):
+        return new.shared
+    return replace(old, high=max(old.high, new.shared.high)) if new.shared else old
 
 
 def undamaged(facts: RunFacts) -> list[TestFacts]:

@@ -57,6 +57,11 @@ class GuestComeBack(Shape):
     """The bytes that its recovery node lacks, unless the guest was seen to come back there."""
     came_back_lacking: Omitted[Amount] = 0
     """The bytes that its recovery node lacked, if the guest came back there all the same."""
+    starts_together: Omitted[Amount] = 0
+    kept_from: Omitted[Sequence[str]] = ()
+    confined_to: Omitted[Sequence[str]] = ()
+    outside_needs: Omitted[Sequence[str]] = ()
+    """These four are as in ``GuestOutlook``."""
 
 
 @model

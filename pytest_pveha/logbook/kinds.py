@@ -1126,6 +1126,8 @@ class Services(Shape):
     """What else it had before and lacks now, which may be harmless."""
     lost_settings: Omitted[Sequence[str]] = ()
     """The settings of the backup that a copy didn't get. Such a copy times nothing."""
+    not_enabled: Omitted[Sequence[str]] = ()
+    """Those of ``stopped`` that somebody had started by hand, and that nothing starts at boot."""
 
     @property
     def missing(self) -> list[str]:
@@ -1216,6 +1218,15 @@ class OfferLine(LineData):
 
 
 @model
+class SharedBoot(Shape):
+    """The boot of a guest's copy that was started together with other copies."""
+
+    copies: int = 1
+    high: float = 0.0
+    run: str = ""
+
+
+@model
 class Timed(Shape):
     """The bounds of a failover or a boot in seconds, and the run that measured them."""
 
@@ -1248,6 +1259,12 @@ class Timed(Shape):
     restart beside its running neighbours doesn't change that."""
     group: Omitted[GroupBoot | None] = None
     """What that copy has shown in its group. A restart doesn't change that either."""
+    not_enabled: Omitted[Sequence[str]] = ()
+    """The units that this copy lacked because they aren't enabled."""
+    shared: Omitted[SharedBoot | None] = None
+    """Its boot in a group of several copies. ``high`` is never below that."""
+    starts_together: Omitted[int] = 0
+    """That figure of its outlook when it was timed; 0 before version 0.8."""
 
     @property
     def missing(self) -> list[str]:
@@ -1312,6 +1329,14 @@ class GuestOutlook(Shape):
     """Whether no node lists a start task of it, and it has a hook script or a device that its copy lacks."""
     lacks_memory: Omitted[int] = 0
     """The bytes by which the free memory of its recovery node falls short of what the guests that go there use."""
+    starts_together: Omitted[int] = 0
+    """The most guests that HA may start on its recovery node at once, with this one; 0 if that is unknown."""
+    kept_from: Omitted[Sequence[str]] = ()
+    """The guests on other nodes from which a negative resource affinity keeps it apart."""
+    confined_to: Omitted[Sequence[str]] = ()
+    """The only nodes that a strict rule or a restricted group allows it; empty without one."""
+    outside_needs: Omitted[Sequence[str]] = ()
+    """The addresses of its `needs` in the inventory."""
 
 
 @model

@@ -160,10 +160,11 @@ class BootWatch:
             held=sorted(self._held),
             newer=sorted(last.newer),
             unseen=sorted([*last.unseen, *left_out]),
+            not_enabled=sorted(self._offer.not_enabled.intersection(last.stopped).difference(failed)),
         )
         if self.lacks_floating_address:
             unseen = [*services.unseen, *services.stopped]
-            return replace(services, closed=(), moved=services.closed, stopped=(), unseen=unseen)
+            return replace(services, closed=(), moved=services.closed, stopped=(), not_enabled=(), unseen=unseen)
         return services
 
     def wait(self, who: str, patience: float) -> None:

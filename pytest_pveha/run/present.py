@@ -17,6 +17,7 @@ from pytest_pveha.logbook.kinds import RecoveryTimes, TakeoverTurn
 from pytest_pveha.observe.condition import ask, wait_until
 from pytest_pveha.observe.ha import nobody_moves
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.backups import newest_backups
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.guest_systems import guest_systems
 from pytest_pveha.observe.site_facts.renewals import renewals
@@ -187,6 +188,7 @@ def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool) -> 
         identity_of = identities(guest_systems(site, sids))
         cluster = ClusterState(site, after_maintenance=True)
         start_tasks_by_vmid = cluster.past_starts
+        backed_up = _backup_times(site, sids)
         outlooks = outlook(cluster, rtos={}, test_guests={}, earlier=RecoveryTimes()).guests if with_outlooks else {}
 
         def read(sid: str) -> HaGuest:
@@ -197,6 +199,15 @@ def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool) -> 
             its_outlook = None if row.lock == "migrate" else outlooks.get(sid)  # its node is about to change
             last_starts = {task.node: task for task in start_tasks_by_vmid.get(GuestId.of(sid).number, ())}
             failed = {node: task.began for node, task in last_starts.items() if task.error and node != row.node}
-            return HaGuest(row.name, row.node, has_agent, identity_of.get(sid, ""), its_outlook, failed)
+            identity = identity_of.get(sid, "")
+            return HaGuest(row.name, row.node, has_agent, identity, its_outlook, failed, backed_up.get(sid, 0))
 
         return in_parallel(sids, read)
+
+
+def _backup_times(site: Site, sids: Sequence[str]) -> dict[str, int]:
+    """Return when each guest was last backed up. The readiness checks tell if the backups can't be listed."""
+    if site.backups is not None and site.backups.block.restore is not None:
+        with suppress(SiteError):
+            return {sid: backup.taken for sid, backup in newest_backups(site, sids).newest.items()}
+    return {}

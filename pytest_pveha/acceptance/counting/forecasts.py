@@ -12,9 +12,9 @@ from pytest_pveha.acceptance.counting import reasons
 from pytest_pveha.acceptance.counting.expiry import FreshResults
 from pytest_pveha.acceptance.rows import Incident
 from pytest_pveha.acceptance.sealed_runs import SourceRun
-from pytest_pveha.judge.recovery import GuestRecovery
+from pytest_pveha.judge.recovery import GuestRecovery, with_needs
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED
-from pytest_pveha.logbook.kinds import GuestOutlook
+from pytest_pveha.logbook.kinds import GuestOutlook, Timed
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.come_back import may_lack_memory
 from pytest_pveha.terms.finding import Finding
@@ -66,7 +66,9 @@ class GuestForecasts(FreshResults):
     def answers(self) -> dict[str, GuestAnswer]:
         """The answer for each guest of the newest run that has forecasts."""
         runs = [run for run in reversed(self.runs) if run.forecasts]
-        return {sid: self._answer(sid, runs) for sid in runs[0].forecasts} if runs else {}
+        answers = {sid: self._answer(sid, runs) for sid in runs[0].forecasts} if runs else {}
+        linked = with_needs(answer.forecast for answer in answers.values())
+        return {sid: replace(answer, forecast=linked[sid]) for sid, answer in answers.items()}
 
     def _answer(self, sid: str, runs: Sequence[SourceRun]) -> GuestAnswer:
         """Collect the guest's facts from its newest run, earlier trials and today's look. ``runs`` are newest first."""
@@ -79,15 +81,45 @@ class GuestForecasts(FreshResults):
         outlook = replace(then.outlook, nodes=trials.nodes)
         now = self._outlook_today(sid) or outlook
         outlook = replace(
-            outlook, start_unseen=outlook.start_unseen and now.start_unseen, lacks_memory=now.lacks_memory
+            outlook,
+            start_unseen=outlook.start_unseen and now.start_unseen,
+            lacks_memory=now.lacks_memory,
+            starts_together=now.starts_together,
+            kept_from=now.kept_from,
+            confined_to=now.confined_to,
+            outside_needs=self._outside_needs(sid),
         )
+        boot = then.boot and self._without_expired_copies(sid, then.boot)
         # if today's wait makes it late, the old one stays, and ``waits_too_long`` asks for a new run
         rto = self.rtos.get(sid)
-        if now.waits > then.waits and rto is not None and _latest_with(then, now) <= rto:
+        today = GuestRecovery(sid, outlook, then.failovers, boot)
+        if now.waits > then.waits and rto is not None and _latest_with(today, now) <= rto:
             outlook = replace(outlook, waits=now.waits, rto=outlook.rto and max(outlook.rto, rto))
         came_back = self._came_back_despite_lack(sid, now)
-        recovery = GuestRecovery(sid, outlook, then.failovers, then.boot, trials.shown, then.doubt, came_back)
+        recovery = GuestRecovery(sid, outlook, then.failovers, boot, trials.shown, then.doubt, came_back)
         return GuestAnswer(recovery, trials.run, trials.since)
+
+    def _outside_needs(self, sid: str) -> Sequence[str]:
+        backup = self.inventory.model.backup
+        return backup.restore.of(sid).needs if backup and backup.restore else ()
+
+    def copied_in(self, sid: str) -> SourceRun | None:
+        """Return the newest run that booted the guest's copy in a group, even of one. Runs before 0.8 had none."""
+        for run in reversed(self.runs):
+            if (boot := run.entry.times.boots.get(sid)) and boot.group:
+                return None if self.is_another_guest(sid, run) else run
+        return None
+
+    def _without_expired_copies(self, sid: str, boot: Timed) -> Timed:
+        """Return the boot without what expired copies have shown in the guest's favour. Its time and needs stay."""
+        copied_in = self.copied_in(sid)
+        if copied_in is None or boot.group is None:
+            return boot
+        if self.why_old(copied_in):
+            return replace(boot, shared=None, lacked_alone=boot.lacked_alone or None)
+        if boot.shared and any(run.id == boot.shared.run and self.why_old(run) for run in self.runs):
+            return replace(boot, shared=replace(boot.shared, copies=boot.group.copies))
+        return boot
 
     def _trials(self, then: GuestRecovery, runs: Sequence[SourceRun]) -> _Trials:
         """Return what these runs saw work for the guest. The first is the newest, and has the forecast ``then``."""
@@ -125,6 +157,26 @@ class GuestForecasts(FreshResults):
         if now is None or rto is None or not forecast.outlook.restarts:
             return False
         return forecast.latest <= rto < _latest_with(forecast, now)
+
+    def is_under_ha(self, sid: str) -> bool:
+        """Return whether HA kept the guest running when the site was seen last."""
+        if self.present.guests is not None:
+            return sid in self.present.guests
+        return sid in self.answers and self.answers[sid].forecast.outlook.ha
+
+    def new_needs_since(self, sid: str, run: SourceRun) -> list[str]:
+        """Return the guests that its copy asked for, and that have come under HA or been replaced since that run."""
+        if sid not in self.answers:
+            return []
+        needs = self.answers[sid].forecast.needs
+        asked = [other for other in (*needs.guests, *needs.absent_guests) if self.is_under_ha(other)]
+        return [other for other in asked if other not in run.forecasts or self.was_different(other, run)]
+
+    def is_backed_up_since(self, sid: str, run: SourceRun) -> bool:
+        """Return whether the guest, or one that its copy asked for in vain, has a backup that this run didn't."""
+        absent = self.answers[sid].forecast.needs.absent_guests if sid in self.answers else ()
+        guests = self.present.guests or {}
+        return any(guests[one].backed_up > run.began.timestamp() for one in (sid, *absent) if one in guests)
 
     def setback_since(self, sid: str, run: SourceRun) -> Finding | None:
         """Return how the guest has failed to come back after that run; None if it hasn't."""

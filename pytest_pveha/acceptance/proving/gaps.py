@@ -25,6 +25,8 @@ class Lack(Enum):
 
     FORECAST = auto()
     BOOT = auto()
+    COPY = auto()
+    """Something that only the boot of a restored copy can show."""
     FAILOVER = auto()
     NODE_TEST = auto()
     """Something that only the test of a further node can show."""
@@ -72,6 +74,7 @@ _FORMATS: Final[Mapping[str, Callable[[Any], str]]] = {
     "and": " and ".join,
     "or": " or ".join,
     "listed": listed,
+    "words": " ".join,
     "length": length,
     "limit": limit,
     "sentence": words.sentence,
@@ -230,8 +233,59 @@ COPY_LACKS_SERVICES: Final = GapCode(
     "Its restored copy came up without {missing:listed}. It may need another machine that fails with it.",
     "Make sure that its services start at boot, and without other machines. Then back it up again.",
 )
+NOT_ENABLED: Final = GapCode(
+    "not-enabled",
+    _UNPROVABLE,
+    "It comes up without {missing:listed}, because nobody has enabled that.",
+    "Run `systemctl enable {missing:words}` in it, make sure that it runs, and back it up again.",
+)
 LACKS_MEMORY: Final = GapCode("lacks-memory", _UNPROVABLE)
 CLUSTER_UNREADY: Final = GapCode("cluster-unready", _MISSING, "Its proof counts again once the cluster is ready.")
+
+# --- of a guest: it needs another machine
+
+NEEDS_GUEST_WITHOUT_HA: Final = GapCode(
+    "needs-guest-without-ha",
+    _UNPROVABLE,
+    "It needs {needs:listed}, which HA doesn't restart.",
+    "Run {details}.",
+)
+NEED_DID_NOT_JOIN: Final = GapCode(
+    "need-did-not-join",
+    _UNPROVABLE,
+    "Its copy asked for {needs:listed}, and no copy of that ran beside it.",
+    "Make sure that {needs:listed} can be restored too, and that the consent has `closed-network`.",
+)
+NEEDS_MACHINE: Final = GapCode(
+    "needs-machine",
+    _UNPROVABLE,
+    "Its restored copy came up without {missing:listed}, and asked for {needs:listed} in vain.",
+    "If it needs nothing else, and that doesn't fail with a node, add {details} under `backup.restore.guests` in the "
+    "inventory. A restart can prove it then. Otherwise make it start without that, and back it up again.",
+)
+COPY_CANNOT_REACH: Final = GapCode("copy-cannot-reach", _UNPROVABLE, "Its copy can't reach {needs:listed}.")
+GIVES_UP: Final = GapCode(
+    "gives-up",
+    _UNPROVABLE,
+    "It gives up if it starts before {needs:listed}, and HA may start them at once.",
+    "Make its service retry, and back it up again. Or keep them apart with {details}.",
+)
+MAY_GIVE_UP: Final = GapCode(
+    "may-give-up",
+    _UNPROVABLE,
+    "It also needs {needs:listed}. Its copy never worked, so we can't tell whether it waits for that.",
+    "Keep them apart with {details}.",
+)
+MAY_WAIT_LONGER: Final = GapCode(
+    "may-wait-longer",
+    _UNPROVABLE,
+    "We saw it wait {seconds:length} for {needs:listed}, which may take longer.",
+    "Shorten the boot of {needs:listed}.",
+)
+NEED_UNPROVEN: Final = GapCode(
+    "need-unproven", _UNPROVABLE, "It needs {needs:listed}, whose return isn't proven.", "Prove {needs:listed} first."
+)
+NEED_OPEN: Final = GapCode("need-open", _MISSING, "It needs {needs:listed}, whose return isn't proven yet.")
 
 # --- of a guest: a part of its proof is missing
 
@@ -259,6 +313,17 @@ BOOT_CHANGED: Final = _lacking(
     Lack.BOOT, "boot-changed", "Its boot was timed before a change of its {settings:listed}."
 )
 BOOT_EXPIRED: Final = _lacking(Lack.BOOT, "boot-expired", "The time of its boot no longer counts. {details}")
+RESTART_UNTIMED: Final = _lacking(
+    Lack.BOOT, "restart-untimed", "Its copy can't reach {needs:listed}, so only a restart proves it."
+)
+MORE_GUESTS: Final = _lacking(
+    Lack.BOOT, "more-guests", "HA may start more guests at once than when it was timed, so it may miss its RTO."
+)
+COPY_EXPIRED: Final = _lacking(
+    Lack.COPY, "copy-expired", "What its restored copy has shown no longer counts. {details}"
+)
+NEED_CHANGED: Final = _lacking(Lack.COPY, "need-changed", "It needs {needs:listed}, which is new under HA.")
+WAIT_UNTRIED: Final = _lacking(Lack.COPY, "wait-untried", "Its copy waited for other guests only within a shorter RTO.")
 SETBACK_SINCE_BOOT: Final = _lacking(
     Lack.BOOT, "setback-since-boot", "{details} Read its start tasks, and remove the cause before you test it again."
 )

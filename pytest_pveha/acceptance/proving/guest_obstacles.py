@@ -16,7 +16,7 @@ from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import Lack, ProofGap
 from pytest_pveha.acceptance.proving.guests import Guest
 from pytest_pveha.acceptance.proving.nodes import Nodes
-from pytest_pveha.acceptance.proving.restores import NO_BACKUP, obstacle_of_restore, restore_test, why_copy_is_mute
+from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.inventory import grants
 from pytest_pveha.terms import words
@@ -46,6 +46,8 @@ def with_obstacle(requirement: Requirement, guest: Guest, nodes: Nodes) -> Requi
         gap = replace(gap, lacks=Lack.BOOT)  # its copy tries what has changed, and no node goes down
     elif gap.code is gaps.NEEDS_UNSEEN and "hardware" in gap.fields["needs"] and timing.needs_copy_after_update:
         gap = replace(gap, lacks=Lack.BOOT)  # no trial covers its hardware, so its copy has shown that before
+    elif gap.lacks is Lack.COPY or (gap.code is gaps.MORE_GUESTS and timing.is_by_group):
+        gap = _of_a_copy(guest, gap)
     elif gap.lacks is Lack.BOOT or (gap.lacks is Lack.FORECAST and not timing.has_boot_time):
         gap = timing.of_untimed(gap)
     elif gap.lacks is Lack.NODE_TEST and not (nodes.has_one_left_to_test or guest.awaits_its_node(nodes.testable)):
@@ -53,6 +55,13 @@ def with_obstacle(requirement: Requirement, guest: Guest, nodes: Nodes) -> Requi
     if gap.code.state is State.MISSING and guest.failover_measured_in is None and nodes.are_all_ruled_out:
         gap = gaps.NO_TESTABLE_NODE()
     return requirement.lacking(gap)
+
+
+def _of_a_copy(guest: Guest, gap: ProofGap) -> ProofGap:
+    """Return a gap that only a restore can close, or the obstacle to that."""
+    if obstacle := guest.obstacle_of_restore:
+        return replace(obstacle, why=words.joined(gap.why, obstacle.why))
+    return replace(gap, lacks=Lack.COPY)
 
 
 def _trials_left_out(guest: Guest, gap: ProofGap) -> list[str]:
@@ -92,7 +101,15 @@ class BootTiming:
 
     @property
     def is_by_restore(self) -> bool:
-        return self._needs_a_copy and self._obstacle_of_restore is None
+        return (self._needs_a_copy or self.is_by_group) and self._obstacle_of_restore is None
+
+    @property
+    def is_by_group(self) -> bool:
+        """Whether its time rests on copies that booted together. No restart lowers such a time."""
+        if self.guest.answer is None:
+            return False
+        forecast = self.guest.answer.forecast
+        return bool(forecast.needed or (forecast.boot and forecast.boot.shared))
 
     @property
     def can_try_a_copy(self) -> bool:
@@ -152,24 +169,10 @@ class BootTiming:
 
     @cached_property
     def _obstacle_of_restore(self) -> ProofGap | None:
-        site, sid = self.guest.site, self.guest.sid
-        backup, entry = site.inventory.model.backup, site.inventory.model.guest(sid)
-        if backup is None or backup.restore is None:
-            return gaps.RESTORE_NOT_ALLOWED()
-        if mute := why_copy_is_mute(site, sid, self.guest.present):
-            return mute
-        if entry is not None and backup.tiers and entry.tier not in backup.tiers:
-            return gaps.TIER_WITHOUT_BACKUP(tier=entry.tier)
-        if sid in site.inventory.never_touch:
-            return gaps.GUEST_PROTECTED()
-        excused = site.tests.left_out.get(restore_test(sid))
-        if excused and excused.outcome is Outcome.WAIVED:
-            return gaps.RESTORE_WAIVED()
-        for finding in site.findings(NO_BACKUP):
-            if finding.subject == sid:
-                return gaps.NO_BACKUP.because_of(finding)
-        found = obstacle_of_restore(site, sid)
-        return gaps.RESTORE_RULED_OUT.because_of(found) if found else None
+        needs = self.guest.answer.forecast.needs if self.guest.answer else None
+        if needs and needs.is_declared:
+            return gaps.COPY_CANNOT_REACH(needs=list(needs.machines))
+        return self.guest.obstacle_of_restore
 
     @property
     def _may_need_a_backup(self) -> bool:

@@ -12,12 +12,14 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from math import ceil
 
-from pytest_pveha.acceptance.boots import lacked_alone, timed_in
+from pytest_pveha.acceptance.boots import timed_in
 from pytest_pveha.acceptance.counting.expiry import OF_A_FORECAST
 from pytest_pveha.acceptance.counting.forecasts import GuestAnswer
 from pytest_pveha.acceptance.model import Proof, Requirement
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import Lack, ProofGap
+from pytest_pveha.acceptance.proving.guest_needs import lacks_something, starts_too_early
+from pytest_pveha.acceptance.proving.restores import why_not_restored
 from pytest_pveha.acceptance.proving.shared_software import shared_software
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.stored import Setting
@@ -26,7 +28,6 @@ from pytest_pveha.inventory.selected_guests import by_rules
 from pytest_pveha.judge.naming import stayed_down
 from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.stored_come_back import InTime
-from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.terms.come_back import ONLY_AGENT, SHORTER_WAITS, WOULD_MISS_RTO
 from pytest_pveha.terms.completeness import Kind
@@ -60,7 +61,8 @@ class Guest:
         assert answer is not None
         assert failover is not None
         forecast = answer.forecast
-        runs = dict.fromkeys([answer.run, answer.since, self.boot_timed_in or answer.run, failover])
+        boots = [run for run in (self.boot_timed_in, self.renewable_copy) if run]
+        runs = dict.fromkeys([answer.run, answer.since, *boots, failover])
         settings = (
             *map(str, OF_A_FORECAST),
             *forecast.outlook.uses,
@@ -170,20 +172,21 @@ class Guest:
             return self._stays_down(forecast.outlook.why, is_certain=not forecast.outlook.restarts)
         if forecast.boot is not None and forecast.boot.unfinished:
             return gaps.BOOT_UNFINISHED(seconds=forecast.boot.high)
-        if forecast.boot is not None and forecast.boot.missing:
-            code = gaps.SERVICES_LOST if forecast.boot.by == Timed.RESTART else gaps.COPY_LACKS_SERVICES
-            return code(missing=forecast.boot.missing)
-        if missing := lacked_alone(self.site, self.sid) or (forecast.boot and forecast.boot.lacked_alone):
-            return gaps.COPY_LACKS_SERVICES(missing=list(missing))
+        if gap := lacks_something(self.site, forecast):
+            return gap
         rto = self.site.rtos.get(self.sid, forecast.outlook.rto)
-        misses_new_rto = rto is not None and rto != forecast.outlook.rto and forecast.latest > rto
+        misses_new_rto = rto is not None and rto != forecast.outlook.rto and forecast.latest_as_timed > rto
         # an outdated boot says nothing about a new RTO
         if rto is not None and (forecast.in_time is InTime.MAYBE or (misses_new_rto and not self.is_boot_outdated)):
             if self._is_surely_later_than(rto, answer):
                 return self._at_level_of_site(gaps.MISSES_NEW_RTO(rto=rto))
             remedy = as_sentence(SHORTER_WAITS) if forecast.mostly_waits else ""
             return gaps.MAY_MISS_RTO(remedy=remedy, latest=ceil(forecast.latest), rto=rto)
-        return gaps.RTO_ADDED() if forecast.outlook.rto is None else None
+        if forecast.outlook.rto is None:
+            return gaps.RTO_ADDED()
+        if rto is not None and forecast.latest_as_timed <= rto < forecast.latest:
+            return gaps.MORE_GUESTS()
+        return starts_too_early(self.site, forecast)
 
     def _is_surely_later_than(self, rto: float, answer: GuestAnswer) -> bool:
         """Return whether even the measured lower bounds exceed that RTO, as a run would judge."""
@@ -208,12 +211,14 @@ class Guest:
             return gaps.BOOT_UNTIMED()
         if self.boot_timed_in and (old := self.site.why_old(self.boot_timed_in)):
             return gaps.BOOT_EXPIRED(old.text)
+        if self.renewable_copy and (old := self.site.why_old(self.renewable_copy)):
+            return gaps.COPY_EXPIRED(old.text)
         if setback := self.site.setback_since(self.sid, self.boot_timed_in or answer.run):
             return gaps.SETBACK_SINCE_BOOT(setback.text)
         return None
 
     def _failover_does_not_count(self, forecast: GuestRecovery) -> ProofGap | None:
-        if forecast.in_time is InTime.UNKNOWN or self.failover_measured_in is None:
+        if not forecast.failovers or self.failover_measured_in is None:
             return gaps.NO_FAILOVER()
         if setback := self.site.setback_since(self.sid, self.failover_measured_in):
             return gaps.SETBACK_SINCE_FAILOVER(setback.text)
@@ -252,6 +257,16 @@ class Guest:
     @cached_property
     def boot_timed_in(self) -> SourceRun | None:
         return timed_in(self.site, self.sid)
+
+    @cached_property
+    def obstacle_of_restore(self) -> ProofGap | None:
+        return why_not_restored(self.site, self.sid, self.present)
+
+    @property
+    def renewable_copy(self) -> SourceRun | None:
+        """The run of its newest copy, if another restore is possible. Its proof then expires with that run."""
+        copied_in = self.site.copied_in(self.sid)
+        return copied_in if copied_in and self.obstacle_of_restore is None else None
 
     @cached_property
     def changed_since_boot(self) -> list[str]:

@@ -12,6 +12,7 @@ from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.terms import left_out, refusals
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.verdicts import Outcome
 
 NO_BACKUP: Final = "no-backup"
 """The code with which the readiness checks warn of a guest without a backup."""
@@ -39,6 +40,27 @@ def restorable(site: Evidence) -> list[str]:
         if not is_excused and guest.id not in unfit and not obstacle_of_restore(site, guest.id):
             sids.append(guest.id)
     return sorted(sids, key=lambda sid: sid in present and not present[sid].has_agent)
+
+
+def why_not_restored(site: Evidence, sid: str, guest: HaGuest) -> ProofGap | None:
+    """Return why no run can restore the guest and see its copy boot; None if one can."""
+    backup, entry = site.inventory.model.backup, site.inventory.model.guest(sid)
+    if backup is None or backup.restore is None:
+        return gaps.RESTORE_NOT_ALLOWED()
+    if mute := why_copy_is_mute(site, sid, guest):
+        return mute
+    if entry is not None and backup.tiers and entry.tier not in backup.tiers:
+        return gaps.TIER_WITHOUT_BACKUP(tier=entry.tier)
+    if sid in site.inventory.never_touch:
+        return gaps.GUEST_PROTECTED()
+    excused = site.tests.left_out.get(restore_test(sid))
+    if excused and excused.outcome is Outcome.WAIVED:
+        return gaps.RESTORE_WAIVED()
+    for finding in site.findings(NO_BACKUP):
+        if finding.subject == sid:
+            return gaps.NO_BACKUP.because_of(finding)
+    found = obstacle_of_restore(site, sid)
+    return gaps.RESTORE_RULED_OUT.because_of(found) if found else None
 
 
 def why_copy_is_mute(site: Evidence, sid: str, guest: HaGuest) -> ProofGap | None:

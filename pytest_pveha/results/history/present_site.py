@@ -75,6 +75,8 @@ class HaGuest:
     """What would become of it now; None if that is unknown."""
     failed_starts: Mapping[str, int] = field(default_factory=dict)
     """Each other node on which its last start failed → when (epoch s)."""
+    backed_up: int = 0
+    """When its newest backup was taken (epoch s); 0 if we know of none."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -260,8 +260,9 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
         yield f"We never saw {listed(unseen, _MOST_NAMED)} start, so a slow hook script or device would add time."
     longest = max(guest.seconds for guest in proven) + LOCKS_ANEW
     yield f"If the node restarts before HA has fenced it, guests may need up to {length(longest)}."
-    if any(guest.boot.by != Timed.RESTART for guest in proven):
-        yield "Copies were timed one at a time."
+    with_fewer = {guest.sid for guest in site.forecasts if guest.booted_with_fewer}
+    if names := [guest.name for guest in proven if guest.sid in with_fewer and not guest.boot.had_its_neighbours]:
+        yield f"{listed(names, _MOST_NAMED)} booted with fewer guests than HA may start at once, and may be slower."
     if never_alone := [guest.name for guest in proven if guest.boot.had_its_neighbours]:
         yield unseen_needs(never_alone, _MOST_NAMED)
     seen_less = [guest.name for guest in proven if not guest.boot.shows_services]
@@ -272,7 +273,7 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
 def unseen_needs(names: Sequence[str], most: int) -> str:
     """Return the caveat for guests that we only saw restart."""
     seen = f"We saw {listed(names, most)} boot only beside running guests"
-    return f"{seen}. The time doesn't hold for a service there that needs another guest."
+    return f"{seen}. The time may not hold if those fail too."
 
 
 def unseen_services(names: Sequence[str], proven: int, most: int) -> str:

@@ -127,7 +127,7 @@ def _row(guest: GuestRecovery, result_word: str) -> ComeBackRow:
         return ComeBackRow(guest.sid, result, expected="stays down", nodes=nodes)
     times = span(guest.earliest, ceil(guest.latest))
     expected = times if guest.boot else f"{times}, plus its boot"
-    seen = "\n".join([*_shown(guest), *_boot(guest.boot)])
+    seen = "\n".join([*_shown(guest), *_boot(guest.boot), *_with_others(guest)])
     if guest.outlook.late_mounts:
         seen += f"\nAfter a crash, mounting its disks adds {length(mount_wait(guest.outlook.late_mounts))}."
     return ComeBackRow(guest.sid, result, expected=expected, nodes=nodes, seen=seen)
@@ -145,8 +145,8 @@ def _reasons(guest: GuestRecovery) -> Iterator[str]:
     # ``shown`` maps each thing that it needs on its recovery nodes to the outcome of its trial
     if FAILED in guest.shown.values():
         yield "A trial failed on its recovery node."
-    if guest.boot and (guest.boot.missing or guest.boot.lacked_alone):
-        yield _missing(guest.boot)
+    if guest.boot and (guest.boot.missing or guest.lacked):
+        yield _missing(guest, guest.boot)
     elif guest.in_time in _LATE:
         yield _LATE[guest.in_time]
     elif guest.in_time is InTime.ONLY_AGENT:
@@ -160,9 +160,49 @@ def _reasons(guest: GuestRecovery) -> Iterator[str]:
     elif guest.boot is None:
         yield "Its boot was never measured."
     elif guest.in_time is InTime.UNKNOWN:
-        yield "No failover was measured."
+        yield _why_unknown(guest)
     elif UNSEEN in guest.shown.values():
         yield "Not all that it needs was tried on its recovery node."
+
+
+def _why_unknown(guest: GuestRecovery) -> str:
+    """Return why a guest isn't proven, although its own boot is timed and complete."""
+    if absent := guest.needs.absent_guests:
+        return f"It needs {listed(absent)}, whose return isn't proven."
+    if guest.may_give_up:
+        return f"No HA rule keeps it apart from {listed(guest.not_kept_apart)}."
+    if guest.may_wait_longer:
+        return f"It may have to wait longer for {listed(guest.not_kept_apart)} than its copy did."
+    if not guest.failovers:
+        return "No failover was measured."
+    if unproven := guest.unproven_needs:
+        return f"It needs {listed(unproven)}, whose return isn't proven."
+    return "HA may start more guests at once than when it was timed, so it may miss its RTO."
+
+
+def _with_others(guest: GuestRecovery) -> Iterator[str]:
+    """Yield with how many guests it has booted, what it needs, and the conditions of its time."""
+    boot, needs, together = guest.boot, guest.needs, guest.outlook.starts_together
+    if boot is None or boot.missing:
+        return
+    if guest.booted_with > 1:
+        yield f"Its copy booted in a group of {guest.booted_with}."
+    elif boot.by != Timed.RESTART:
+        yield "Its copy booted alone."
+    if together > guest.booted_with:
+        yield f"HA may start {together} guests there at once."
+    if guest.stretch > 1:
+        yield f"So we count {length(boot.high * guest.stretch)} for its boot."
+    if needs.guests and not needs.gives_up:
+        yield f"It waits for {listed(needs.guests)}, and is back {length(needs.resumes)} later."
+    elif needs.guests and not guest.may_give_up:
+        yield f"It needs {listed(needs.guests)}. Its time holds only while HA's rules keep them apart."
+    elif needs.guests:
+        yield f"It needs {listed(needs.guests)}, and may give up if it starts first."
+    elif boot.group and boot.lacked_alone is not None and not (boot.lacked_alone or boot.group.unmet):
+        yield "It needs no other machine."
+    if outside := guest.outlook.outside_needs:
+        yield f"Its time holds only while it can reach {listed(outside)}, as the inventory says."
 
 
 def _shown(guest: GuestRecovery) -> Iterator[str]:
@@ -222,10 +262,14 @@ def _seen_less(services: Services) -> Iterator[str]:
         yield f"We didn't see {listed(services.unseen)} come back, which may be harmless."
 
 
-def _missing(boot: Timed) -> str:
+def _missing(guest: GuestRecovery, boot: Timed) -> str:
+    if units := boot.not_enabled or (boot.services.not_enabled if boot.services else ()):
+        return f"It comes up without {listed(units)}, because nobody has enabled that."
     if boot.by == Timed.RESTART and boot.missing:
         return f"It came back from our restart without {listed(boot.missing)}."
-    missing = boot.lacked_alone or boot.missing
+    missing = guest.lacked or boot.missing
+    if boot.group and boot.group.unmet:
+        return f"Its restored copy came up without {listed(missing)}, and asked for {listed(boot.group.unmet)} in vain."
     return f"Its restored copy came up without {listed(missing)}, which may need another machine."
 
 

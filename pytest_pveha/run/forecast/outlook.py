@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Final
@@ -33,12 +34,14 @@ def outlook(
         test_guests: those that the run will create, each with its storage.
     """
     guests = {}
+    restore = state.site.backups.block.restore if state.site.backups else None
     with_service_probe = {guest.sid for guest in state.site.guests if guest.probes or guest.served_slowly}
     guest_storage_pairs = set(test_guests.items())
     start_seconds_by_vmid = longest_starts(state)
     for node in state.online:
         lost = outcomes(state, [node], MeasuredTimes(tasks=start_seconds_by_vmid))
         waits = _waits(lost, start_seconds_by_vmid)
+        starts_on = Counter(target for guest in lost if guest.starts for target in guest.nodes)
         for guest in lost:
             hardware = state.hardware(guest.sid)
             identity = hardware.system.identity if hardware else ""
@@ -65,6 +68,10 @@ def outlook(
                 settings=settings,
                 hosts=_hosts(state, guest.sid, node),
                 start_unseen=differs_from_copy and GuestId.of(guest.sid).number not in start_seconds_by_vmid,
+                starts_together=max((starts_on[target] for target in guest.nodes), default=0),
+                kept_from=_kept_from(state, guest.sid, node),
+                confined_to=_confined_to(state, guest.sid, node),
+                outside_needs=restore.of(guest.sid).needs if restore else (),
             )
     for node in state.online:
         # HA doesn't help a guest that loses a disk with another node, so no time holds for it
@@ -121,6 +128,19 @@ def _waits(lost: Iterable[TimedOutcome], took: Mapping[str, int]) -> dict[str, f
             for_tasks[guest.sid] = guest.queued + max(0.0, own_task - QUICK_START) + mounts
     first = min(latest_starts.values(), default=0.0)
     return {sid: max(start - first, for_tasks[sid]) for sid, start in latest_starts.items()}
+
+
+def _kept_from(state: ClusterState, sid: str, home: str) -> list[str]:
+    """Return the guests that a rule in force keeps apart from this one, and that HA has really put elsewhere."""
+    ha = state.ha
+    rivals = ha.rivals.get(sid, frozenset()).difference(ha.untold) if sid not in ha.untold else frozenset()
+    return sorted(rival for rival in rivals if state.running.get(rival, home) != home)
+
+
+def _confined_to(state: ClusterState, sid: str, home: str) -> list[str]:
+    """Return the only nodes that HA allows the guest; none if it allows all, or if the guest isn't there yet."""
+    allowed = state.ha.candidates.get(sid, frozenset())
+    return sorted(allowed) if home in allowed and sid not in state.ha.untold else []
 
 
 def _hosts(state: ClusterState, sid: str, home: str) -> list[str]:

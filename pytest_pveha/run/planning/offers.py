@@ -102,6 +102,10 @@ class Offers:
         slowly_restored = {sid for sid in restored if self.pace.transfer(sid) >= LONG_RESTORE}
         if len(restored) == 1:  # the classic test needs one restore
             slowly_restored.clear()
+        backup = self.inventory.model.backup
+        if backup and backup.restore:  # no copy reaches the machines that these need
+            restored -= {sid for sid, guest in backup.restore.guests.items() if guest.needs}
+            slowly_restored &= restored
         untimed_vms = {guest.id for guest in self.inventory.model.ha_guests if GuestId.of(guest.id).is_vm}
         untimed_vms -= (restored - slowly_restored) | self.inventory.may_restart | self.inventory.asked_for.keep_running
         with_room = [evacuation for evacuation in self._with_all_shutdowns.values() if not evacuation.no_room]

@@ -94,7 +94,8 @@ def test_the_signed_time_has_todays_start_tasks(lab: Lab, waits: int, within: in
 def test_page_one_names_a_guest_whose_start_was_never_seen(lab: Lab, is_unseen: bool) -> None:
     copy = {"low": 0, "high": 20, "run": "r0", "by": "copy", "nodes": ["pve2"], "ended": True}
     turns(lab, **answers(web={"boot": copy, "start_unseen": True}))
-    assert ("web" in lab.record(guests=web_now(start_unseen=is_unseen))["answer"]["limits"]) == is_unseen
+    guests = web_now(start_unseen=is_unseen, starts_together=1)
+    assert ("web" in lab.record(guests=guests)["answer"]["limits"]) == is_unseen
 
 
 def failed_on_pve2(at: str) -> dict[str, Any]:

@@ -1,0 +1,103 @@
+"""The gaps of a guest that needs another machine. ``judge/needs.py`` has what its copy has shown."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from pytest_pveha.acceptance.boots import lacked_alone
+from pytest_pveha.acceptance.model import Requirement
+from pytest_pveha.acceptance.proving import gaps
+from pytest_pveha.acceptance.proving.gaps import ProofGap
+from pytest_pveha.acceptance.what_counts import Evidence
+from pytest_pveha.judge.recovery import GuestRecovery
+from pytest_pveha.logbook.kinds import Timed
+from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.guest_id import GuestId
+
+SEEN_IN_A_COPY: Final = (
+    gaps.COPY_LACKS_SERVICES,
+    gaps.NOT_ENABLED,
+    gaps.NEEDS_GUEST_WITHOUT_HA,
+    gaps.NEED_DID_NOT_JOIN,
+    gaps.NEEDS_MACHINE,
+    gaps.GIVES_UP,
+    gaps.MAY_WAIT_LONGER,
+)
+"""The gaps that a copy of a newer backup may close."""
+
+
+def lacks_something(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
+    """Return why the guest may come up without a service, however soon the guests that it needs are back."""
+    boot, needs = guest.boot or Timed(), guest.needs
+    if units := boot.services.not_enabled if boot.services and boot.missing else ():
+        return gaps.NOT_ENABLED(missing=list(units))
+    if boot.missing and boot.by == Timed.RESTART:
+        return gaps.SERVICES_LOST(missing=boot.missing)
+    if boot.not_enabled:
+        return gaps.NOT_ENABLED(missing=list(boot.not_enabled))
+    if gap := _lacks_a_guest(site, guest):
+        return gap
+    missing = guest.lacked or boot.missing
+    if boot.group is None:  # the verdicts of version 0.7 have let a restart overrule the copy
+        missing = missing or list(lacked_alone(site, guest.sid))
+    if not missing:
+        return None
+    if needs.is_declared and boot.by != Timed.RESTART:
+        return gaps.RESTART_UNTIMED(needs=list(needs.machines))
+    if needs.machines and not needs.is_declared:
+        addresses = ", ".join(f'"{address}"' if ":" in address else address for address in needs.machines)
+        line = f'`"{guest.sid}": {{needs: [{addresses}]}}`'
+        return gaps.NEEDS_MACHINE(line, missing=missing, needs=list(needs.machines))
+    return gaps.COPY_LACKS_SERVICES(missing=missing)
+
+
+def _lacks_a_guest(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
+    needs, copied_in = guest.needs, site.copied_in(guest.sid)
+    if without_ha := [sid for sid in (*needs.guests, *needs.absent_guests) if not site.is_under_ha(sid)]:
+        commands = " and ".join(f"`ha-manager add {sid}`" for sid in without_ha)
+        return gaps.NEEDS_GUEST_WITHOUT_HA(commands, needs=without_ha)
+    if copied_in and (changed := site.new_needs_since(guest.sid, copied_in)):
+        return gaps.NEED_CHANGED(needs=changed)
+    if needs.absent_guests and not needs.machines:  # otherwise no copy of them would suffice
+        return gaps.NEED_DID_NOT_JOIN(needs=list(needs.absent_guests))
+    return None
+
+
+def starts_too_early(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
+    """Return why the guest may not outlast the wait for the guests that it needs."""
+    others = guest.not_kept_apart
+    if guest.may_give_up:
+        code = gaps.MAY_GIVE_UP if guest.needs.is_declared else gaps.GIVES_UP
+        return code(" and ".join(_rule(guest.sid, other) for other in others), needs=others)
+    if not guest.may_wait_longer:
+        return None
+    copied_in = site.copied_in(guest.sid)
+    then = copied_in.forecasts.get(guest.sid) if copied_in else None
+    if then and site.rtos.get(guest.sid, 0) > (then.outlook.rto or 0):  # a copy waits for about its RTO
+        return gaps.WAIT_UNTRIED()
+    return gaps.MAY_WAIT_LONGER(seconds=guest.needs.waited, needs=others)
+
+
+def _rule(sid: str, other: str) -> str:
+    """Return the command that keeps two guests apart. A rule for more guests would also separate the others.
+
+    Source: pve-ha-manager 5.2, CLI/ha_manager.pm and Rules/ResourceAffinity.pm.
+    """
+    name = f"apart-{GuestId.of(sid).number}-{GuestId.of(other).number}"
+    return f"`ha-manager rules add resource-affinity {name} --affinity negative --resources {sid},{other}`"
+
+
+def with_proven_needs(site: Evidence, requirements: Sequence[Requirement]) -> Iterator[Requirement]:
+    """Yield the requirements. A guest stays proven only if each guest that it needs is."""
+    states = {guest.id: guest.state for guest in requirements if guest.kind is Kind.GUEST}
+    for requirement in requirements:
+        is_proven_guest = requirement.kind is Kind.GUEST and requirement.state is State.PROVEN
+        needed = site.answers[requirement.id].forecast.needed if is_proven_guest else {}
+        unproven = [sid for sid in needed if states.get(sid) is not State.PROVEN]
+        if not unproven:
+            yield requirement
+        elif all(states.get(sid) is State.MISSING for sid in unproven):
+            yield requirement.lacking(gaps.NEED_OPEN(needs=unproven))
+        else:
+            yield requirement.lacking(gaps.NEED_UNPROVEN(needs=unproven))

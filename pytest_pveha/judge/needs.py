@@ -1,0 +1,55 @@
+"""What a guest needs before its services are back, as its newest restored copy has shown.
+
+Method: contributing/judging.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+from pytest_pveha.logbook.kinds import GroupBoot, GuestOutlook, Timed
+from pytest_pveha.terms.guest_id import GuestId
+
+
+@dataclass(frozen=True, slots=True)
+class Needs:
+    """A guest's direct needs."""
+
+    guests: Sequence[str] = ()
+    """Those that must be back first."""
+    gives_up: bool = False
+    """Whether its services may stay down if it starts before these."""
+    waited: float = 0.0
+    resumes: float = 0.0
+    """These two are as in ``GroupBoot``."""
+    absent_guests: Sequence[str] = ()
+    """The guests that its copy asked for, and whose copies weren't there."""
+    machines: Sequence[str] = ()
+    """The other addresses that its copy asked for in vain."""
+    is_declared: bool = False
+    """Whether the inventory's line names all these addresses, so that a restart may stand for the copy."""
+
+    @classmethod
+    def of(cls, boot: Timed | None, declared: Collection[str]) -> Needs:
+        """Return the needs of a guest for which the inventory declares these addresses."""
+        group = boot.group if boot and boot.group else GroupBoot()
+        absent = [asked for asked in group.unmet if _is_guest(asked)]
+        machines = [asked for asked in group.unmet if not _is_guest(asked)]
+        if machines and set(machines) <= set(declared):
+            # its copy never worked, so nobody has seen it wait for a guest
+            guests = sorted({*group.needs, *absent})
+            return cls(guests, gives_up=bool(guests), machines=machines, is_declared=True)
+        return cls(group.needs, group.gives_up, group.waited, group.resumes, absent, machines)
+
+
+def _is_guest(asked: str) -> bool:
+    guest = GuestId.of(asked)
+    return guest.is_vm or guest.is_container
+
+
+def are_kept_apart(guest: GuestOutlook, sid: str, other: GuestOutlook) -> bool:
+    """Return whether HA's rules let a guest never share a node with the other one, whose id is ``sid``."""
+    if sid in guest.kept_from:
+        return True
+    return bool(guest.confined_to and other.confined_to) and set(guest.confined_to).isdisjoint(other.confined_to)

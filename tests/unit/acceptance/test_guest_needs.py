@@ -1,0 +1,173 @@
+"""The record of a guest that needs another machine: its gap, its remedy, and the run that follows a repair."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from pytest_pveha.acceptance.proving import gaps
+from pytest_pveha.acceptance.proving.restores import restore_test
+from pytest_pveha.acceptance.proving_runs import AdvisedRequirement, ProvingRun
+from pytest_pveha.acceptance.repetition import due_steps
+from pytest_pveha.acceptance.untested import rows
+from pytest_pveha.logbook.kinds import GroupBoot, GuestOutlook, RecoveryTimes, Timed
+from pytest_pveha.results.history.present_site import HaGuest
+from pytest_pveha.terms.completeness import Kind, State
+from tests.unit.acceptance.conftest import NODES, NOW, POWER, Lab
+from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, UNTIMED, answers, restored, spared, turns
+from tests.unit.judge.test_needs import FAILOVERS, NAS, copy, lacking, merged, restart
+
+__all__ = ["spared"]
+
+DB, WEB, OTHER = "vm:101", "vm:102", "vm:103"
+Copied = Callable[..., None]
+
+
+@pytest.fixture
+def copied(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> Copied:
+    """Return a function that seals a restore with this boot of web, and a turn of each node."""
+    lab.blocks |= {"backup": BACKUP, "consent": CONSENT}
+
+    def seal(boot: Timed, db: dict[str, Any] | None = None) -> None:
+        both = {"boot": copy().to_json(), "starts_together": 3}
+        judged = answers(db=both | (db or {}), web=both | {"boot": boot.to_json(), "expected": [120, 205]})
+        with monkeypatch.context() as patched:
+            patched.setattr("pytest_pveha.judge.recovery_times.measured", lambda _: RecoveryTimes(boots={WEB: boot}))
+            restored(lab, WEB, **judged)
+            lab.status()
+        turns(lab, **judged)
+
+    return seal
+
+
+def today(backed_up: float = 0, *more: str, **of_web: Any) -> dict[str, HaGuest]:
+    outlook = GuestOutlook(ha=True, restarts=True, nodes=["pve2"], starts_together=3)
+    guests = {sid: HaGuest("", "pve1", outlook=outlook) for sid in more}
+    guests[DB] = HaGuest("db", "pve1", outlook=outlook)
+    return guests | {WEB: HaGuest("web", "pve1", outlook=replace(outlook, **of_web), backed_up=int(backed_up))}
+
+
+def web(lab: Lab, **present: Any) -> AdvisedRequirement:
+    return next(guest for guest in lab.status(**present).of(Kind.GUEST) if guest.id == WEB)
+
+
+def job_restores_web(lab: Lab, *accepted: str, **present: Any) -> bool:
+    tests = [POWER, restore_test(DB), restore_test(WEB)]
+    return restore_test(WEB) in due_steps(lab.status(*accepted, **present), tests, [POWER], NODES).only
+
+
+def declare(lab: Lab, *addresses: str) -> None:
+    lab.blocks["backup"] = BACKUP | {"restore": {**BACKUP["restore"], "guests": {WEB: {"needs": list(addresses)}}}}  # type: ignore[dict-item]
+
+
+def test_a_guest_that_waits_is_signed_with_its_need_and_without_a_caveat(lab: Lab, copied: Copied) -> None:
+    copied(copy(needs=[DB], resumes=9))
+    answer = lab.record()["answer"]
+    assert (web(lab).state, answer["within"], "web" in answer["limits"]) == (State.PROVEN, 205 + 20 + 9, False)
+    assert not [row for row in rows(lab.combined()) if WEB in row[1] or "guest" in row[1]]
+
+
+def test_only_a_guest_that_booted_with_fewer_keeps_the_caveat(lab: Lab, copied: Copied) -> None:
+    copied(copy(copies=2))
+    limits = lab.record()["answer"]["limits"]
+    assert ("web" in limits, "db" in limits, WEB in [whom for _, whom in rows(lab.combined())]) == (True, False, True)
+
+
+@pytest.mark.parametrize(("db", "gap"), [(UNTIMED, gaps.NEED_OPEN), ({"why": "a lock"}, gaps.NEED_UNPROVEN)])
+def test_a_guest_is_no_more_proven_than_its_need(
+    lab: Lab, copied: Copied, db: dict[str, Any], gap: gaps.GapCode
+) -> None:
+    copied(copy(needs=[DB]), db)
+    assert web(lab).has_gap(gap)
+
+
+def test_a_longer_wait_of_its_need_today_moves_its_signed_time(lab: Lab, copied: Copied) -> None:
+    copied(copy(needs=[DB], resumes=9))
+
+    def waiting(seconds: float) -> dict[str, HaGuest]:
+        return today() | {DB: replace(today(waits=seconds)[WEB], name="db")}
+
+    assert lab.record(guests=waiting(46))["answer"]["within"] == 205 + 46 + 20 + 9
+    assert [web(lab, guests=waiting(seconds)).state for seconds in (70, 92)] == [State.UNPROVABLE, State.MISSING]
+
+
+def test_a_guest_that_gives_up_is_proven_only_while_a_rule_keeps_it_apart(lab: Lab, copied: Copied) -> None:
+    copied(copy(needs=[DB], gives_up=True))
+    command = "`ha-manager rules add resource-affinity apart-102-101 --affinity negative --resources vm:102,vm:101`"
+    assert web(lab).has_gap(gaps.GIVES_UP)
+    assert command in web(lab).remedy
+    assert web(lab, guests=today(kept_from=[DB])).state is State.PROVEN
+    assert web(lab, guests=today()).has_gap(gaps.GIVES_UP)
+
+
+def test_a_job_tries_each_new_backup_until_the_signer_accepts_the_guest(lab: Lab, copied: Copied) -> None:
+    for _ in range(2):
+        copied(copy(needs=[DB], gives_up=True))
+    new_backup = today(NOW.timestamp())
+    assert web(lab).retry == ProvingRun(restore=WEB)
+    assert [job_restores_web(lab, guests=guests) for guests in (today(), new_backup)] == [False, True]
+    assert not job_restores_web(lab, WEB, guests=new_backup)
+
+
+def test_a_restore_is_due_once_the_needed_guest_is_under_ha(lab: Lab, copied: Copied) -> None:
+    for _ in range(2):
+        copied(lacking(unmet=[OTHER]))
+    declare(lab, NAS)
+    assert web(lab).has_gap(gaps.NEEDS_GUEST_WITHOUT_HA)
+    assert "`ha-manager add vm:103`" in web(lab).remedy
+    lab.blocks["backup"] = BACKUP
+    assert web(lab, guests=today(0, OTHER)).proving_run == ProvingRun(restore=WEB)
+    assert [job_restores_web(lab, guests=guests) for guests in (today(), today(0, OTHER))] == [False, True]
+
+
+def test_a_job_tries_again_with_a_new_consent_if_a_need_could_not_join(lab: Lab, copied: Copied) -> None:
+    copied(lacking(unmet=[DB]))
+    assert (web(lab).has_gap(gaps.NEED_DID_NOT_JOIN), job_restores_web(lab)) == (True, False)
+    lab.blocks["consent"] = CONSENT | {"ticket": "CHG-2"}
+    assert job_restores_web(lab)
+
+
+def test_after_the_proposed_line_a_restart_is_due_and_proves_the_guest(lab: Lab, copied: Copied) -> None:
+    copied(lacking(unmet=[NAS]))
+    assert '`"vm:102": {needs: [10.0.0.5]}`' in web(lab).remedy
+    declare(lab, NAS)
+    assert web(lab).has_gap(gaps.COPY_CANNOT_REACH)
+    lab.blocks["consent"] = CONSENT | {"restart_once": [WEB]}
+    assert web(lab, guests=today()).proving_run == ProvingRun(node="pve1")
+    assert due_steps(lab.status(guests=today()), [POWER], [POWER], NODES).nodes == ["pve1"]
+    turns(lab, **answers(web={"boot": merged(lacking(unmet=[NAS]), restart()).to_json(), "expected": [130, 215]}))
+    assert web(lab).state is State.PROVEN
+    declare(lab)
+    assert web(lab).has_gap(gaps.NEEDS_MACHINE)
+
+
+def test_a_unit_that_is_not_enabled_is_named(lab: Lab, copied: Copied) -> None:
+    copied(replace(lacking(), not_enabled=["snmpd.service"]))
+    assert "`systemctl enable snmpd.service`" in web(lab).remedy
+
+
+def test_more_guests_at_once_need_a_restore_only_beyond_the_rto(lab: Lab, copied: Copied) -> None:
+    for _ in range(2):
+        copied(copy(30))
+    assert lab.record(guests=today(starts_together=9))["answer"]["within"] == 205 + 90
+    crowded = today(starts_together=10)
+    assert (web(lab, guests=crowded).has_gap(gaps.MORE_GUESTS), job_restores_web(lab, guests=crowded)) == (True, True)
+
+
+def test_what_a_copy_has_shown_expires_although_the_guest_has_restarted_since(
+    lab: Lab, copied: Copied, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    copied(copy())
+    times = RecoveryTimes(FAILOVERS, {WEB: restart()})
+    monkeypatch.setattr("pytest_pveha.judge.recovery_times.measured", lambda _: times)
+    turns(lab, **answers(web={"boot": merged(copy(), restart()).to_json(), "starts_together": 3}))
+    expired = web(lab, days=60)
+    assert (expired.has_gap(gaps.COPY_EXPIRED), expired.proving_run) == (True, ProvingRun(restore=WEB))
+    del lab.blocks["backup"]
+    boot = lab.status(days=60).evidence.answers[WEB].forecast.boot
+    assert boot is not None
+    assert (web(lab, days=60).state, boot.had_its_neighbours, boot.high) == (State.PROVEN, True, 20)
+    assert boot.group == GroupBoot(3, waited=400)
