@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 from clusters import CLOCK, eventually
 from lab import AMPLE, tool
-from test_neighbour import NODE, Played, played  # noqa: F401 (a fixture)
+from played_node import NODE
+from test_neighbour import Played, played  # noqa: F401 (a fixture)
 
 from pytest_pveha.handles.network.pings import Ping, answered
 

@@ -22,6 +22,7 @@ DEFAULT_MEMORY = 512
 """MiB of a VM or container whose configuration names none."""
 LOOK_EVERY, GROWS_FOR, DIES_WITHIN = 0.2, 600.0, 3.0
 """Seconds between two looks; for which a guest that has arrived may still take its memory; until a kill has worked."""
+MEMORY, ZFS_CACHE, CONTROL_GROUPS = "/proc/meminfo", "/proc/spl/kstat/zfs/arcstats", "/sys/fs/cgroup"
 CONFIGURATIONS = {"vm": Path("/etc/pve/local/qemu-server"), "ct": Path("/etc/pve/local/lxc")}
 NO_PRODUCTION = re.compile(r"^(#made by pytest-pveha|lock: create|template: 1)$", re.MULTILINE)
 """A line in the configuration of a copy of ours, of a guest that is being restored, or of a template."""
@@ -38,14 +39,14 @@ def figures(path: str) -> dict[str, int]:
 
 def spare_bytes() -> int:
     """Return what is available beyond the reserve. ZFS's cache gives way, but the kernel doesn't count it."""
-    memory, cache = figures("/proc/meminfo"), figures("/proc/spl/kstat/zfs/arcstats")
+    memory, cache = figures(MEMORY), figures(ZFS_CACHE)
     available = memory["MemAvailable"] * 1024 + max(0, cache.get("size", 0) - cache.get("c_min", 0))
     return available - min(MOST_RESERVE, memory["MemTotal"] * 1024 // RESERVE_SHARE)
 
 
 def control_group(sid: str) -> Path:
     kind, _, number = sid.partition(":")
-    return Path("/sys/fs/cgroup", f"qemu.slice/{number}.scope" if kind == "vm" else f"lxc/{number}")
+    return Path(CONTROL_GROUPS, f"qemu.slice/{number}.scope" if kind == "vm" else f"lxc/{number}")
 
 
 def guests_here() -> dict[str, Path]:
@@ -68,6 +69,13 @@ def still_wanted(sid: str, configuration: Path) -> int:
     return max(0, wanted)
 
 
+def repeat(look: Callable[[], None]) -> None:
+    while True:
+        with contextlib.suppress(OSError, KeyError, subprocess.TimeoutExpired):  # the next look tries again
+            look()
+        time.sleep(LOOK_EVERY)
+
+
 class Room:
     """Watches the node's memory. ``is_plugged`` says whether a guest with the copy's number runs on our bridges."""
 
@@ -76,31 +84,24 @@ class Room:
         self.gave_way = False
         self._wanted = 0
         """The bytes that the guests which have arrived may still take."""
+        self._grows_until: dict[str, float] | None = None
 
     def watch(self) -> None:
         """Begin to watch. Arrivals have a thread of their own, because the cluster file system may hang."""
-        for job in (self._count_arrivals, self._give_way):
-            threading.Thread(target=job, daemon=True).start()
+        for look in (self.count_arrivals, self.give_way):
+            threading.Thread(target=repeat, args=(look,), daemon=True).start()
 
-    def _count_arrivals(self) -> None:
-        until: dict[str, float] | None = None
-        while True:
-            with contextlib.suppress(OSError):
-                here, now = guests_here(), time.monotonic()
-                if until is None:
-                    until = dict.fromkeys(here, now)
-                until = {sid: until.get(sid, now + GROWS_FOR) for sid in here}
-                arrived = [sid for sid in here if now < until[sid] and sid != self._copy]
-                self._wanted = sum(still_wanted(sid, here[sid]) for sid in arrived)
-            time.sleep(LOOK_EVERY)
+    def count_arrivals(self) -> None:
+        here, now = guests_here(), time.monotonic()
+        known = dict.fromkeys(here, now) if self._grows_until is None else self._grows_until
+        self._grows_until = {sid: known.get(sid, now + GROWS_FOR) for sid in here}
+        arrived = [sid for sid, until in self._grows_until.items() if now < until and sid != self._copy]
+        self._wanted = sum(still_wanted(sid, here[sid]) for sid in arrived)
 
-    def _give_way(self) -> None:
-        while True:
-            with contextlib.suppress(OSError, KeyError, subprocess.TimeoutExpired):  # the next look tries again
-                if spare_bytes() < self._wanted and self._is_plugged():
-                    self.gave_way = True
-                    self._stop_copy()
-            time.sleep(LOOK_EVERY)
+    def give_way(self) -> None:
+        if spare_bytes() < self._wanted and self._is_plugged():
+            self.gave_way = True
+            self._stop_copy()
 
     def _stop_copy(self) -> None:
         """Kill the copy's processes. Proxmox's tools come second: they need seconds, memory and the guest's lock."""
