@@ -24,7 +24,7 @@ networks:
 
 guests:
   - {id: "vm:101", name: shop-web, tier: gold, preferred_node: pve1}
-  - {id: "vm:102", name: shop-db, tier: gold, preferred_node: pve2}
+  - {id: "vm:102", name: shop-db, tier: gold, preferred_node: pve1}
   - {id: "vm:103", name: mail, tier: gold, preferred_node: pve3}
 
 # The run creates small test guests, and migrates the others away before it breaks their node.
@@ -55,6 +55,8 @@ simulator:
   shutdown_policy: migrate # Proxmox's default, conditional, stops the guests for a reboot
   watchdog: iTCO_wdt
   guests:
+    - {id: "vm:101", services: [{port: 443, needs: "vm:102"}]} # the shop waits for its database
+    - {id: "vm:102", services: [{port: 5432}]}
     - {id: "vm:103", agent: false} # its copy is proven by its ports
   bonds:
     bond0: {members: [eno3, eno4], mode: active-backup, carries: [guest]}

@@ -86,7 +86,10 @@ def _running(cluster: Path, inventory: Path) -> Iterator[Embedded]:
 def _as_simulated(inventory: Path, cluster: Path) -> str:
     """Return the text of what ``pveha init`` wrote, with the simulator in place of addresses and secrets."""
     written = by_id(data_of(inventory))
-    settings = {key: value for key, value in data_of(cluster)["simulator"].items() if key != "guests"}
-    simulator = data_of(record_of(inventory))["simulator"] | settings  # only the record has all guests
+    found, played = data_of(record_of(inventory))["simulator"], data_of(cluster)["simulator"]
+    # only the record has all guests, and only the cluster's file knows what their services need
+    inside = {guest["id"]: guest for guest in played["guests"]}
+    guests = [guest | inside.get(guest["id"], {}) for guest in found.get("guests", ())]
+    simulator = found | played | {"guests": guests}
     copy = rehearsal(written, simulator) | {"site": written["site"], "evidence": written["evidence"]}
     return YamlText(Draft(copy)).inventory(_HEAD)

@@ -1,4 +1,4 @@
-"""What the quick run of the demo's site sends to its nodes, and how much that may be."""
+"""What the quick run of version 0.7's demo sends to its nodes, and how much that may be. That site never changes."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def of_the_quick_run() -> dict[str, int]:
     """Play the run, and return each count that has a limit."""
     with whole_run.place() as here:
         inventory, counts = here.folder / "sim-demo.yml", here.folder / "counted.json"
-        inventory.write_text((whole_run.ROOT / "inventories" / inventory.name).read_text())
+        inventory.write_text((whole_run.ROOT / "tests/released/28d8127e/inventories" / inventory.name).read_text())
         words = whole_run.typed(inventory, here, "--pveha-preset=quick", "-p", "benchmarks.counted")
         environment = {**here.environment, **IN_PROCESS, "PVEHA_COUNTED": str(counts)}
         done = run_pytest(words, env=environment, cwd=whole_run.ROOT)

@@ -31,7 +31,7 @@ def _in_an_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None
 
 def write_as_init(options: Namespace) -> None:
     options.output.write_text(REAL + EVIDENCE)
-    options.output.with_suffix(".found.yml").write_text("simulator: {version: '9.1.9'}\n")
+    options.output.with_suffix(".found.yml").write_text("simulator: {version: '9.1.9', guests: [{id: 'vm:101'}]}\n")
 
 
 def test_the_inventory_is_that_of_init_on_the_simulator(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -42,6 +42,7 @@ def test_the_inventory_is_that_of_init_on_the_simulator(monkeypatch: pytest.Monk
     assert shown == ["pveha init https://192.0.2.11 --output pveha-demo.yml"]
     assert (inventory.simulated, inventory.name, inventory.model.cluster.api) == (True, "small", None)
     assert inventory.model.evidence.signer == "me@example.org"
+    assert inventory.model.simulator.guests[0].services[0].needs == ("vm:102",)
     assert "defects: []" in demo.INVENTORY.read_text()
     assert list(Path().iterdir()) == [demo.INVENTORY]
 
