@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from functools import cached_property
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.backup_restore import Choice, recovery_nodes
@@ -17,9 +17,6 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.passes import one_pass
 
-SHARE_OF_MEMORY: Final = 0.9
-"""The part of a node's free memory that a group may take."""
-
 
 class Room:
     """What one node has left for copies. Its own figures lag, because a copy fills its memory and its disks later."""
@@ -30,7 +27,7 @@ class Room:
         self._memory = self._space = 0.0
         with suppress(SiteError):  # then no further copy fits
             usage = site.storages.backups(storage).room(storage, node)
-            self._memory = SHARE_OF_MEMORY * free_memory(site.memory()).get(node, 0)
+            self._memory = free_memory(site.memory()).get(node, 0)
             self._space = NEARFULL * usage.total - usage.used
 
     def fits(self, choice: Choice) -> bool:
