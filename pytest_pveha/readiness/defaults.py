@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from math import inf
 
 from pytest_pveha.handles.nodes import watchdog
 from pytest_pveha.observe.answer import Answer, cant_tell, not_there, wrong, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 from pytest_pveha.terms.shutdown_policies import set_to_migrate
+from pytest_pveha.terms.startup import start_delay, start_order
 
 _INSTEAD = {
     "conditional": "they stay down during a reboot, and are restarted elsewhere minutes after a power-off",
@@ -56,6 +58,28 @@ def ha_coverage(observer: Observer) -> Answer:
     names = ", ".join(f"{row.sid} ({row.name})" if row.name else row.sid for row in without_ha)
     sids = [row.sid for row in without_ha]
     return wrong(ha_coverage.code("", names, count=len(sids), running=len(running), guests=sids))
+
+
+@check(
+    "startup-ignored",
+    "No HA guest relies on a start order",
+    "Make the services in these guests retry until what they need is back. The acceptance tries that with their copies",
+    short="Start order under HA",
+    headline="HA ignores the start order and delay of {guests}, and starts a failed node's guests at once",
+    level="warning",
+)
+def startup_ignored(observer: Observer) -> Answer:
+    """No HA guest has an order or a delay in its option `startup`. Only a node's own start of its guests reads those.
+
+    Source: PVE Administration Guide, "Automatic Start and Shutdown of Virtual Machines".
+    """
+    cluster = observer.site.cluster
+    wanted = cluster.wanted()
+    homes = {sid: row.node for sid, row in sorted(cluster.guests().items()) if wanted.get(sid) == "started"}
+    startups = {sid: hardware.config.get("startup", "") for sid, hardware in cluster.hardware_of(homes).items()}
+    if ordered := [sid for sid, startup in startups.items() if start_order(startup) < inf or start_delay(startup)]:
+        return wrong(startup_ignored.code("", guests=ordered))
+    return yes("no HA guest has one")
 
 
 @check(

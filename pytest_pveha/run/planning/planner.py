@@ -239,7 +239,7 @@ def rates_of(scene: PlanScene, pace: Pace, history: History) -> Rates:
     for sid, (_, slowest) in measured(history).boots.items():
         guest_boots[sid] = slowest
     policies = [pace.policy] if scene.connected else POLICIES
-    return Rates(scene, policies, pace.boots, guest_boots)
+    return Rates(scene, policies, pace.boots, guest_boots, history.times.boots)
 
 
 def _later_turn(evacuation: Evacuation, seconds: float, rates: Rates) -> EmptiedNode:

@@ -6,10 +6,10 @@ Method: contributing/planning.md, "What it costs the guests".
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field, replace
 
 from pytest_pveha.faults.fault import Effect
-from pytest_pveha.judge.recovery import GuestRecovery
+from pytest_pveha.judge.recovery import GuestRecovery, with_needs
 from pytest_pveha.logbook.kinds import GuestOutlook, Timed
 from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.observe.site_facts.boots import USUAL
@@ -40,6 +40,8 @@ class Rates:
     """HA's shutdown policy, or all that it may be."""
     node_boots: Mapping[str, float]
     guest_boots: Mapping[str, float]
+    signed_boots: Mapping[str, Timed] = field(default_factory=dict)
+    """The boots that a record counts, for what copies have shown in their groups."""
 
     def of_node_fault(self, guest: PlacedGuest, effects: Collection[Effect]) -> Cost:
         """Return what faults with these effects on its node cost the guest. A move counts twice: away and home.
@@ -105,9 +107,19 @@ class Rates:
 
     def _recovery(self, guest: PlacedGuest, *, has_crashed: bool) -> float:
         """Return the most seconds of its recovery, by the sum that a record signs."""
+        own = self._own_recovery(guest, has_crashed=has_crashed)
+        if not own.needs.guests:
+            return own.latest
+        others = [self._own_recovery(other, has_crashed=has_crashed) for other in self.scene.guests]
+        return with_needs([*others, own])[guest.id].latest
+
+    def _own_recovery(self, guest: PlacedGuest, *, has_crashed: bool) -> GuestRecovery:
         outlook = self.scene.outlooks.get(guest.id) if has_crashed else None
         boot = Timed(high=self.guest_boots.get(guest.id, GUEST_BOOT), slow_start=self._slow_start(guest))
-        return GuestRecovery(guest.id, outlook or GuestOutlook(), boot=boot).latest
+        if (signed := self.signed_boots.get(guest.id)) and signed.group:
+            boot = replace(boot, group=signed.group, shared=signed.shared, starts_together=signed.starts_together)
+            boot = replace(boot, high=max(boot.high, signed.shared.high if signed.shared else 0.0))
+        return GuestRecovery(guest.id, outlook or GuestOutlook(), boot=boot)
 
     def of_evacuation(self, guest: PlacedGuest, evacuation: Evacuation, seconds: float) -> Cost:
         """Return the cost of keeping the guest off its node, or shut down, for tests that take so long."""

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from pytest_pveha.inventory import load
-from pytest_pveha.logbook.kinds import GuestOutlook
+from pytest_pveha.logbook.kinds import GroupBoot, GuestOutlook, SharedBoot, Timed
 from pytest_pveha.results.report.price import price_lines
 from pytest_pveha.run.plan import PlacedGuest, PlanScene
-from pytest_pveha.run.planning.price import Rates, price
+from pytest_pveha.run.planning.price import GUEST_BOOT, Rates, price
 from pytest_pveha.run.planning.strikes import Strikes
 from pytest_pveha.run.selection.suite_test import Pin
 from pytest_pveha.scenario.destructive_marker import Declared
@@ -181,6 +181,16 @@ def test_only_a_crash_makes_a_containers_disks_wait(priced: Any, fault: str, add
 
     shop, wiki, build = downtimes(SCENE)
     assert downtimes(replace(SCENE, outlooks={"ct:102": GuestOutlook(late_mounts=2)})) == [shop, wiki + added, build]
+
+
+def test_a_crashed_guest_is_down_until_the_guest_that_it_needs_is_back() -> None:
+    boots = {
+        "vm:101": Timed(group=GroupBoot(2), shared=SharedBoot(2, high=100)),
+        "ct:102": Timed(group=GroupBoot(2, needs=["vm:101"], resumes=9)),
+    }
+    rates = Rates(SCENE, ["conditional"], {}, {}, boots)
+    before, after = (one.of_site_reset(SCENE.guests[1]).downtime for one in (replace(rates, signed_boots={}), rates))
+    assert after - before == 100 + 9 - GUEST_BOOT
 
 
 def test_each_start_of_a_guest_costs_its_slow_start_task(priced: Any) -> None:
