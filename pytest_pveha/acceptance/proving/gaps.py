@@ -260,8 +260,9 @@ NEEDS_MACHINE: Final = GapCode(
     "needs-machine",
     _UNPROVABLE,
     "Its restored copy came up without {missing:listed}, and asked for {needs:listed} in vain.",
-    "If it needs nothing else, and that doesn't fail with a node, add {details} under `backup.restore.guests` in the "
-    "inventory. A restart can prove it then. Otherwise make it start without that, and back it up again.",
+    "If it needs only {needs:listed}, and that doesn't fail with a node, add {details} under `backup.restore.guests` "
+    "in the inventory, and allow the restart that `pveha plan --preset acceptance --consent` then offers. Or make it "
+    "start without that, and back it up again.",
 )
 COPY_CANNOT_REACH: Final = GapCode("copy-cannot-reach", _UNPROVABLE, "Its copy can't reach {needs:listed}.")
 GIVES_UP: Final = GapCode(
