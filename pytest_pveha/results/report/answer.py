@@ -136,8 +136,10 @@ def _without_ha_guests(site: KnownSite) -> Answer:
         return Answer(stay_down)
     limits = words.joined(*_untested_nodes(site), *found.limits())
     if site.forecasts:
-        return Answer(stay_down, words.joined(found.times(site.failovers, "a future HA guest"), found.room), limits)
-    return Answer(f"The cluster was empty. {found.times(site.failovers, 'a guest')}", found.room, limits)
+        times = found.times(site.failovers, "Under HA, a guest would restart")
+        return Answer(stay_down, words.joined(times, found.room), limits)
+    times = found.times(site.failovers, "If a node fails, HA restarts a guest")
+    return Answer(f"The cluster was empty. {times}", found.room, limits)
 
 
 def _has_proven_failover(site: KnownSite) -> bool:

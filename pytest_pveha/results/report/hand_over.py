@@ -37,10 +37,10 @@ class HandOver:
             rto = come_back.shortest_rto or rto
         return cls(memory, networks, rto)
 
-    def times(self, failovers: Mapping[str, Timed], who: str) -> str:
+    def times(self, failovers: Mapping[str, Timed], it_restarts: str) -> str:
         """Return how soon HA restarts a guest, and what that leaves of the RTO. Forecasts begin with that time."""
         seconds = math.ceil(longest_failover(failovers))
-        restart = f"If a node fails, HA restarts {who} within {length(seconds)}."
+        restart = f"{it_restarts} within {length(seconds)}."
         if self.rto is None:
             return restart
         left = math.floor(self.rto - seconds)
