@@ -264,7 +264,12 @@ NEEDS_MACHINE: Final = GapCode(
     "in the inventory, and allow the restart that `pveha plan --preset acceptance --consent` then offers. Or make it "
     "start without that, and back it up again.",
 )
-COPY_CANNOT_REACH: Final = GapCode("copy-cannot-reach", _UNPROVABLE, "Its copy can't reach {needs:listed}.")
+COPY_CANNOT_REACH: Final = GapCode(
+    "copy-cannot-reach",
+    _UNPROVABLE,
+    "Its copy can't reach {needs:listed}.",
+    "Make it start without that, back it up again, and remove its `needs` from the inventory.",
+)
 GIVES_UP: Final = GapCode(
     "gives-up",
     _UNPROVABLE,
