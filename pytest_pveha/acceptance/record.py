@@ -12,6 +12,7 @@ from pytest_pveha.acceptance.changes import differences
 from pytest_pveha.acceptance.completeness import completeness
 from pytest_pveha.acceptance.concessions import lowered, relaxed
 from pytest_pveha.acceptance.model import Proof, Requirement, Status, worst_first
+from pytest_pveha.acceptance.proving import cables
 from pytest_pveha.acceptance.questions import questions
 from pytest_pveha.acceptance.rows import Record, stamp
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
@@ -78,6 +79,8 @@ def combine(status: Status) -> Record:
         never_tested=[rows.Untested(name, why) for name, why in tests.never.items()],
         unfinished_tests=sorted(tests.never.keys() & tests.selected),
         never_proven=_never_proven(site),
+        untried_cables=cables.untried(site),
+        tried_cables=cables.tried(site),
         left_out=[rows.LeftOut(test.id, test.outcome, test.explanation) for test in tests.left_out.values()],
         stalls=_of_verdicts("stalls", used),
         stops=_of_verdicts("stops", used),

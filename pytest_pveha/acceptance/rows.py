@@ -391,6 +391,9 @@ class Record:
     never_tested: Sequence[Untested]
     unfinished_tests: Sequence[str]
     never_proven: Sequence[UnprovenFault]
+    untried_cables: Sequence[str]
+    """The nodes that may have a bond whose members no trial that counts has tried one by one."""
+    tried_cables: Sequence[str]
     left_out: Sequence[LeftOut]
     stalls: Sequence[Json]
     stops: Sequence[Json]

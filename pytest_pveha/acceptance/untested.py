@@ -23,6 +23,13 @@ _COMBINED: Final = {
     "quorum/test_quorum_loss.py": "a loss of quorum on all nodes",
 }
 """Tests whose kinds of fault don't say what they try."""
+_UNTRIED_CABLES: Final = (
+    "The cables of bonds, if there are any.\nNo trial has shown that each member carries all guests' networks alone."
+)
+_BEYOND_THE_CABLE_TRIAL: Final = (
+    "A switch that hangs while its links stay up, and bonds that no guest uses.\n"
+    "The cable trial tried each member of the guests' bonds."
+)
 _MOST_NAMED: Final = 8
 
 
@@ -37,6 +44,10 @@ def rows(record: Record) -> Iterator[list[str]]:
             faults_by_targets.setdefault("the cluster", []).append(fault)
     for targets, faults in faults_by_targets.items():
         yield [words.as_sentence(", ".join(faults)), targets]
+    if record.untried_cables:
+        yield [_UNTRIED_CABLES, _whom(record, record.untried_cables)]
+    if record.tried_cables:
+        yield [_BEYOND_THE_CABLE_TRIAL, _whom(record, record.tried_cables)]
     if _has_tried_backups_on_one_node(record):
         yield ["Backups or restores that fail only on some nodes.\nThe backup trial took one node.", "the other nodes"]
     if sids := _booted_with_fewer(record):

@@ -27,6 +27,7 @@ from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.ending import Ending, class_name, finish
 from pytest_pveha.run.first_loss import is_first_loss, refused
 from pytest_pveha.run.plan import candidates
+from pytest_pveha.run.planning.cables import cables_before
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.estimate import Estimate, seconds_of
 from pytest_pveha.run.planning.gaps import unfit_nodes
@@ -255,6 +256,8 @@ class Outcomes:
         Raises PreflightRefused or skips the test if it may not. ``takes`` is its expected length in seconds.
         """
         run.guard.endangered = ()
+        with_cables = cables_before(test, run.asked.staging)
+        takes += run.cables.seconds(with_cables)
         # this test hits no node, so production first returns to the emptied one
         if test.pin.all_at_home and not run.over:
             run.stage.empty(None)
@@ -291,6 +294,7 @@ class Outcomes:
         run.guard.emptied = test.pin.node if test.pin.emptied else ""
         if test.pin.node:
             run.stage.empty(run.guard.emptied or None, partial(self._approve_moves, run, test))
+        run.cables.try_on(with_cables)
         # if test guests have come or gone, pytest must forget its cached fixture ``guests``
         if run.site.guests != self._guests and run.declared.own:
             self._guests = run.site.guests

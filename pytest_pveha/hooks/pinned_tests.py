@@ -21,6 +21,7 @@ from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.consent_owners import with_consent_guests
 from pytest_pveha.run.evacuations import NOT_GRANTED, Evacuations
 from pytest_pveha.run.folder import reports
+from pytest_pveha.run.planning.cables import with_cables
 from pytest_pveha.run.planning.coming_guests import homes_on
 from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.planning.live_facts import studied
@@ -75,6 +76,7 @@ class PinnedTests:
         self.inventory = inventory = replace(inventory, chosen=config.getoption(OPTION))
         """The session's inventory, which knows the test guests."""
         self.staging = Staging()
+        self._staging_at_first = Staging()
         self.only_what_is_due = False
         """Whether ``--pveha-if-due`` has narrowed the tests, or only their nodes."""
         self.reuses_boots = bool(config.getoption("--pveha-if-due")) and not only_plans(config)
@@ -106,6 +108,7 @@ class PinnedTests:
         tried_before = tuple(self._update.earlier.baseline.trials) if self._update else ()
         staging = Staging(guests, tried_before=tried_before)
         self.staging = with_trials(staging, inventory, new_consent=self._new_consent)
+        self._staging_at_first = self.staging
 
     @property
     def _preset(self) -> preset.Preset:
@@ -165,6 +168,8 @@ class PinnedTests:
 
         Only a run that adds to earlier ones reuses those. A consent that is being asked for must allow every trial.
         """
+        proves_nodes = self.completes_record or self._config.getoption(NODE_OPTION)
+        self.staging = with_cables(self.staging, self._staging_at_first, tests if proves_nodes else (), self.inventory)
         if self._update is not None or self._new_consent:
             return
         adds_to_earlier_runs = self.reuses_boots or bool(self._config.getoption(rest.OPTION))

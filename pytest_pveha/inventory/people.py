@@ -22,12 +22,12 @@ from pytest_pveha.inventory.values import (
     Url,
 )
 from pytest_pveha.inventory.window import Window
-from pytest_pveha.terms.production import GUEST_TRIALS, NETWORK_TRIALS, TEST_GUESTS, Mode
+from pytest_pveha.terms.production import CABLE_TRIALS, GUEST_TRIALS, NETWORK_TRIALS, TEST_GUESTS, Mode
 from pytest_pveha.terms.purposes import Purpose, Scope
 
 FaultKind = Literal[
     "power", "process", "network", "quorum", "storage", "guest", "maintenance", "restore", "saturation", "load",
-    "test-guests", "guest-trials", "network-trials", "closed-network", "copy-network",
+    "test-guests", "guest-trials", "network-trials", "closed-network", "copy-network", "cable-trials",
 ]  # fmt: skip
 
 CLOSED_NETWORK: Final = "closed-network"
@@ -49,6 +49,7 @@ FAULT_KINDS: Final[dict[str, str]] = {
     TEST_GUESTS: "test guests, created and removed; production guests, migrated out of their way",
     GUEST_TRIALS: "test guests with production's hardware: booted on each node, migrated, backed up and restored",
     NETWORK_TRIALS: "test guests with new MAC addresses in production's bridges and VLANs",
+    CABLE_TRIALS: "each member of an empty node's bonds, carrying alone for some seconds",
 }
 """The kinds of fault that consent can grant."""
 

@@ -8,7 +8,7 @@ from typing import Final
 from pytest_pveha.judge import recorded
 from pytest_pveha.logbook.kinds import RunOpen, Trial
 from pytest_pveha.terms.finding import Finding, define, some
-from pytest_pveha.terms.production import GUEST_TRIALS, NETWORK_TRIALS
+from pytest_pveha.terms.production import CABLE_TRIALS, GUEST_TRIALS, NETWORK_TRIALS
 
 _FAILED: Final = {
     "hardware": define(
@@ -26,12 +26,19 @@ _FAILED: Final = {
         "the guests' network {tried} doesn't work on {subject}",
         "Compare the VLANs and the MTU of that node's bridge, uplink and switch ports with those of the other nodes",
     ),
+    "cable": define(
+        "cable-trial-failed",
+        "the guests' network {tried} doesn't pass {member} of {subject}",
+        "Give the switch port of {member} the VLANs and the MTU of the bond's other ports, and check its cable",
+    ),
     "backup": define(
         "backup-trial-failed",
         "the backup and restore of a running test guest ({tried}) fails on {subject}",
         "Read that task on {subject}, and repair the cause before the next backup job begins",
     ),
 }
+BROKE_OFF: Final = "all that was planned"
+"""The subject of the result with which an error has ended a trial."""
 NOT_SHOWN: Final = define(
     "trial-not-shown",
     "the {what} trial doesn't cover {tried} on {subject}",
@@ -48,7 +55,8 @@ def findings(results: Iterable[Trial]) -> list[Finding]:
 def ungranted(opened: RunOpen) -> list[tuple[str, Finding]]:
     """Return the trials that the consent has left out, each with that reason."""
     rows = recorded.left_out(opened, "not_asked")
-    return [(name, why) for name, _, why in rows if why.fields.get("kind") in (GUEST_TRIALS, NETWORK_TRIALS)]
+    kinds = (GUEST_TRIALS, NETWORK_TRIALS, CABLE_TRIALS)
+    return [(name, why) for name, _, why in rows if why.fields.get("kind") in kinds]
 
 
 def shown(results: Iterable[Trial]) -> str:
@@ -56,7 +64,7 @@ def shown(results: Iterable[Trial]) -> str:
     nodes: dict[str, set[str]] = {}
     for result in results:
         if result.outcome == Trial.PASSED:
-            nodes.setdefault(result.subject, set()).add(result.node)
+            nodes.setdefault(_tried(result), set()).add(result.node)
     return some([f"{subject} on {', '.join(sorted(names))}" for subject, names in nodes.items()])
 
 
@@ -73,5 +81,10 @@ def worst_of_networks(results: Iterable[Trial]) -> dict[str, str]:
 def _finding(result: Trial) -> Finding:
     if result.outcome == Trial.FAILED and result.what in _FAILED:
         code = _FAILED[result.what]
-        return code(result.node, result.detail, tried=result.subject, guests=list(result.guests), peer=result.peer)
-    return NOT_SHOWN(result.node or "any node", result.detail, what=result.what, tried=result.subject)
+        where = {"member": result.member} if result.member else {"peer": result.peer}
+        return code(result.node, result.detail, tried=result.subject, guests=list(result.guests), **where)
+    return NOT_SHOWN(result.node or "any node", result.detail, what=result.what, tried=_tried(result))
+
+
+def _tried(result: Trial) -> str:
+    return f"{result.subject} over {result.member}" if result.member else result.subject

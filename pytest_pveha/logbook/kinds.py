@@ -148,6 +148,8 @@ class RunOpen(LineData):
     """Readiness tests that weren't selected."""
     without_turn: Omitted[Sequence[Finding]] = ()
     """Why some nodes weren't chosen for tests."""
+    bonded_nodes: Omitted[Sequence[str] | None] = None
+    """The nodes on which a guests' network may go over a bond; None if the run didn't look."""
     objectives: Mapping[str, Any] = field(default_factory=dict)
     guests: Omitted[Mapping[str, Any] | None] = None
     """The cluster's guests, if the inventory selects them by rules."""
@@ -1404,7 +1406,7 @@ class ChangeLine(LineData):
 
 @model
 class Trial(LineData):
-    """What a test guest has shown on a node without a fault, or couldn't show."""
+    """What a test guest has shown on a node outside a test, or couldn't show."""
 
     KIND = "trial"
     PASSED: ClassVar[str] = "passed"
@@ -1412,7 +1414,7 @@ class Trial(LineData):
     UNKNOWN: ClassVar[str] = "unknown"
 
     what: str = ""
-    """``hardware``, ``migration``, ``network`` or ``backup``."""
+    """``hardware``, ``migration``, ``network``, ``cable`` or ``backup``."""
     subject: str = ""
     """The hardware or the network that was tried."""
     node: str = ""
@@ -1423,6 +1425,8 @@ class Trial(LineData):
     detail: str = ""
     peer: Omitted[str] = ""
     """The node from which the guest or the frames came."""
+    member: Omitted[str] = ""
+    """The member of a bond that carried the network alone."""
 
     @property
     def is_sound(self) -> bool:

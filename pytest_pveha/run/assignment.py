@@ -46,6 +46,8 @@ class Staging:
     ungranted_trials: tuple[PlannedTrial, ...] = ()
     passed_trials: tuple[PlannedTrial, ...] = ()
     """Those that the run leaves out, because their earlier results still count."""
+    bonded_nodes: tuple[str, ...] | None = None
+    """The nodes that have cables to try, in this run or in another; None if no trials were planned."""
     restores_last: bool = False
     """Whether restores follow the nodes' tests. The trials on which no fault relies then wait for them."""
     update: tuple[str, ...] = ()
@@ -99,7 +101,11 @@ class Staging:
 
     def proof_seconds(self, node: str) -> float:
         """Return how long the trials on that node take after its update."""
-        return sum(trial.seconds(node) for trial in self.trials)
+        return sum(trial.seconds(node) for trial in self.trials if not trial.needs_empty_node)
+
+    def seconds_while_empty(self, node: str) -> float:
+        """Return how long the trials take that need that node to be empty."""
+        return sum(trial.seconds(node) for trial in self.trials if trial.needs_empty_node)
 
 
 @dataclass(frozen=True, slots=True)

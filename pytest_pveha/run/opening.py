@@ -75,6 +75,7 @@ def opening_line(
         unprovable=ListedTest.each(plan.unprovable),
         not_asked=ListedTest.each([*plan.not_asked, *plan.not_granted]),
         without_turn=plan.staging.without_turn,
+        bonded_nodes=plan.staging.bonded_nodes,
         objectives=as_json(inventory),
         guests=found_to_json(inventory.found),
         guests_before=found_to_json(plan.history.guests(when_tested=True)),

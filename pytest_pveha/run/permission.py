@@ -96,6 +96,10 @@ class Permission:
         if consent is not None and (why := fault.beyond(consent)):
             raise UnsafeTarget(f"{self._inventory.path}: {why}")
 
+    def allow_trial(self, fault: Fault, node: str) -> None:
+        """Raise UnsafeTarget unless the consent now grants a trial's fault on the node. No test's marker names it."""
+        self._refuse(fault.family, node)
+
     def allow_change(self, declared: Declared, family: str | None, target: str | None) -> None:
         """Return only if the consent grants a change that a test with this marker makes without a fault.
 

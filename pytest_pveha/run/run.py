@@ -57,6 +57,7 @@ from pytest_pveha.run.heal_register import HealRegister
 from pytest_pveha.run.opening import history_line, opening_line, read_versions, write_outlook
 from pytest_pveha.run.permission import Permission
 from pytest_pveha.run.preparation import Stage
+from pytest_pveha.run.preparation.cables import Cables
 from pytest_pveha.run.ready_checks import other_checks
 from pytest_pveha.run.run_journal import RunJournal, writing_for
 from pytest_pveha.run.run_list import ListedRun
@@ -263,6 +264,9 @@ class Run:
             self.journal,
             self.stop_asked,
             on_change=self._states.after_staging,
+        )
+        self.cables = Cables(
+            self.asked.staging, self.stage, self._open_changes, self.guard, self._permission, self.register
         )
 
     def _write_opening(self, history: History, approval: Mapping[str, str] | None) -> None:

@@ -143,6 +143,9 @@ ANSWERS: dict[str, Point] = {
     "bond_mode": _point("the mode of a bond, such as balance-rr", "bond"),
     "card_name": _point("the name that the node's next boot gives a network card", "node", "card"),
     "bond_member_carries": _point("whether anything passes over a bond's card that has a link", "bond", "member"),
+    "bond_member_passes": _point(
+        "whether frames of that VLAN (0 if untagged) and size pass a bond's card", "node", "member", "vlan", "size"
+    ),
     "lacp_slow": _point("whether a bond's partner speaks every 30 s only", "bond"),
     "address_in_hosts": _point("the address at which the node finds a node's name", "node", "other"),
     "host_key_known": _point("whether the node knows the other one's SSH host key", "node", "other"),

@@ -112,6 +112,9 @@ KINDS: Final[Mapping[str, FaultKind]] = {
     "bond-member-loss": FaultKind(
         "a lost bond member", Takes.CABLES, (Topic.COROSYNC, Topic.NETWORK), Proofs.FAILOVER, None
     ),
+    "bond-member-alone": FaultKind(
+        "a bond member that carries alone", Takes.CABLES, (Topic.NETWORK,), Proofs.FAILOVER, None
+    ),
     "ceph-network-cut": FaultKind("a lost Ceph network", Takes.OSDS, _OF_CEPH, Proofs.FAILOVER | Proofs.OSD, None),
     "link-loss": FaultKind("a lost corosync link", Takes.OTHER, (Topic.COROSYNC,), Proofs.FAILOVER, None),
     "qdevice-loss": FaultKind("a lost quorum device", Takes.OTHER, (Topic.COROSYNC,), Proofs.FAILOVER, None),

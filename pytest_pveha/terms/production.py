@@ -17,6 +17,7 @@ TEST_GUESTS: Final = "test-guests"
 """The kind of consent for test guests, and for moving production out of their way."""
 GUEST_TRIALS: Final = "guest-trials"
 NETWORK_TRIALS: Final = "network-trials"
+CABLE_TRIALS: Final = "cable-trials"
 """The kinds of consent for trials. A run without them is whole, and names what it doesn't cover."""
 
 

@@ -25,6 +25,7 @@ _KINDS = {
     "closed-network": "closed-network",
     "saturation": "saturation",
     "load": "ceph-load",
+    "cable-trials": "bond-member-alone",
 }
 FAMILIES = {kind: family for family, kinds in _KINDS.items() for kind in kinds.split()}
 """The word of the consent that each kind of fault needs. Source: docs/reference/faults.md."""
@@ -135,9 +136,16 @@ def _storage_cuts(command: Command, run: Run) -> Iterator[Violation]:
 def _plan(run: Run) -> Iterator[Violation]:
     for fault in run.faults if run.plan else ():
         tests = [test for test in run.planned(fault.test) if not run.refused_by_plan(test["id"])]
-        if not any(_announces(test, fault, run) for test in tests):
+        if not any(_announces(test, fault, run) for test in tests) and not _is_announced_trial(fault, run):
             what = f"{fault.kind} on {fault.target or 'the site'}"
             yield Violation("not-planned", f"The plan doesn't announce {what} in {fault.test}.")
+
+
+def _is_announced_trial(fault: Fault, run: Run) -> bool:
+    lines = [
+        line for trial in run.plan.get("trials", ()) if trial["id"] == "cable_trial[all]" for line in trial["lines"]
+    ]
+    return fault.kind == "bond-member-alone" and any(f"of the empty {fault.target}:" in line for line in lines)
 
 
 def _announces(test: Line, fault: Fault, run: Run) -> bool:

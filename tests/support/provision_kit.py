@@ -35,6 +35,9 @@ class _Api(PlayedApi):
 
     post = PlayedApi.query
 
+    def shun(self, because: str, nodes: object) -> None:
+        """The first node serves all requests."""
+
     def put(self, path: str, /, *, deadline: object, **params: Any) -> Reply:
         return self._ask("PUT", path, params)
 

@@ -121,6 +121,8 @@ SOFTWARE_UNPROVEN: Final = GapCode("software-unproven", _MISSING, "Its last test
 """Its own proof holds, so the loss of another node can close this gap."""
 LOSS_PUT_OFF: Final = GapCode("loss-put-off", _MISSING)
 """The last run didn't test the node, for a cause that may pass."""
+CABLE_FAILED: Final = GapCode("cable-failed", _FAILED)
+CABLES_UNCLEAR: Final = GapCode("cables-unclear", _MISSING, "Its cable trial broke off: {details:sentence}")
 NODE_PROTECTED: Final = GapCode("node-protected", _UNPROVABLE, "The consent protects it from all tests.", _UNPROTECT)
 
 # --- of a classic test

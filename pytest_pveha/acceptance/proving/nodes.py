@@ -13,7 +13,7 @@ from typing import Final
 
 from pytest_pveha.acceptance.counting.expiry import is_loss
 from pytest_pveha.acceptance.model import Proof, Requirement, worst_first
-from pytest_pveha.acceptance.proving import gaps
+from pytest_pveha.acceptance.proving import cables, gaps
 from pytest_pveha.acceptance.proving.gaps import ProofGap
 from pytest_pveha.acceptance.proving.shared_software import shared_software
 from pytest_pveha.acceptance.refusal_codes import rules_out_a_node
@@ -36,9 +36,11 @@ def _requirement(site: Evidence, name: str) -> Requirement:
         return node.lacking(gaps.NOT_IN_INVENTORY())
     if name not in site.members:
         return node.lacking(gaps.NOT_IN_CLUSTER())
+    if gap := cables.failure(site, name):
+        return node.lacking(gap)
     if last_run is None:
         return node.lacking(gaps.UNTESTED())
-    if gap := _gap_of_loss(site, name, last_run):
+    if gap := _gap_of_loss(site, name, last_run) or cables.broken_off(site, name, last_run):
         return node.lacking(gap)
     own_proofs, software = _proofs_of_loss(site, name, last_run), shared_software(site, name)
     if software is None:  # it was lost on its present software

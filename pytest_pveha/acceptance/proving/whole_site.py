@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from pytest_pveha.acceptance.counting.objections import Objection
 from pytest_pveha.acceptance.model import READY, Requirement
-from pytest_pveha.acceptance.proving import gaps
+from pytest_pveha.acceptance.proving import cables, gaps
 from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.naming import with_target
@@ -93,6 +93,8 @@ def other_tests(site: Evidence) -> Iterator[Requirement]:
     results = {result.id: result for result in site.fresh if not result.is_accepted and result not in of_classics}
     for result in results.values():
         if result.takeovers and not result.outcome.is_failure:  # each guest of a drill has its own result
+            continue
+        if cables.is_failure(result):  # its node's requirement tells it
             continue
         if result.id == verdicts.GATE and site.objections:  # the objections already tell its findings
             continue

@@ -127,6 +127,7 @@ class FaultSession:
         grace: float = GRACE,
         trial: bool = False,
         unattended: bool = False,
+        undone_by: float | None = None,
     ) -> Iterator[None]:
         """Inject the fault, and heal it at the end of the block, however the block ends.
 
@@ -138,6 +139,7 @@ class FaultSession:
                 while the test waits for work that progresses, unless a reboot would undo the fault.
             trial: this is a short trial before the test's main fault.
             unattended: every dead-man must fire during the block.
+            undone_by: an earlier time for the dead-men, if the fault ends by itself and we only await its result.
 
         Raises:
             PreflightRefused: the fault isn't possible now; or, if ``unattended``, a dead-man didn't fire.
@@ -171,7 +173,7 @@ class FaultSession:
         armed: Armed | None = None
         try:
             self._disarm_leftovers(observer.site.nodes.names)
-            armed = _arm(fault, name, plan, observer, self._dead_men, at_most + grace)
+            armed = _arm(fault, name, plan, observer, self._dead_men, undone_by or at_most + grace)
             FaultArm(name, armed.nodes, armed.seconds, armed.outlives_reboot).write_to(observer.write)
             _warn_of_few_dead_men(fault, name, observer, armed)
             self._start_monitoring(fault, name, armed, at_most, grace, trial=trial)

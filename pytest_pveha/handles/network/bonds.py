@@ -47,6 +47,8 @@ class Member:
     link: str = field(default="", compare=False)
     """The link's state in the kernel's words: ``up``, ``going down``, ``down``, or during ``updelay`` ``going
     back``."""
+    failures: int = field(default=0, compare=False)
+    """How often the bond has given its link up."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,10 +75,19 @@ class Bond:
     """The id of the group of links in use; None without LACP."""
     partner: bool = True
     """Whether the switch uses LACP, too."""
+    active: str = field(default="", compare=False)
+    """The one member in use if the mode is active-backup; otherwise empty."""
+    min_links: int = 0
+    """With fewer members in use, an LACP bond goes down."""
 
     def carries(self, member: Member) -> bool:
         """Return whether that member carries traffic, or could at once."""
         return not self.idle(member)
+
+    @property
+    def in_use(self) -> list[str]:
+        """The names of the members that carry traffic now."""
+        return [member.name for member in self.members if self.carries(member) and self.active in ("", member.name)]
 
     def idle(self, member: Member) -> str:
         """Return why that member can't carry traffic; empty if it can."""
@@ -85,6 +96,19 @@ class Bond:
         if self.lacp and (member.aggregator is None or member.aggregator != self.aggregator):
             return "an aggregator alone"
         return "" if member.agreed else "a partner that does not let it carry"
+
+
+def why_not_alone(bond: Bond) -> str:
+    """Return why the members of that bond can't take turns now; empty if they can."""
+    if sum(map(bond.carries, bond.members)) < 2:
+        return f"{bond.name} has no two members that could carry"
+    if bond.active:
+        return ""
+    if not bond.watched:
+        return f"{bond.name} doesn't watch its links; set bond-miimon 100"
+    if not bond.partner:
+        return f"the switch doesn't respond to the LACP of {bond.name}"
+    return f"{bond.name} needs {bond.min_links} members (min_links)" if bond.min_links > 1 else ""
 
 
 def bonds(node: Node, deadline: Deadline | None = None) -> tuple[Bond, ...]:
@@ -151,6 +175,9 @@ def parse_bond(node: str, name: str, text: str) -> Bond:
             aggregator=int(_value(aggregator_part, "Aggregator ID")) if lacp and aggregator_part else None,
             # with LACP: whether a switch answers
             partner=not lacp or _value(aggregator_part, "Partner Mac Address", _NOBODY) != _NOBODY,
+            # balance-tlb and balance-alb name an active member too, but send over all
+            active=_value(head, "Currently Active Slave", "") if "active-backup" in mode["mode"] else "",
+            min_links=int(_value(head, "Min links", "0")),
         )
     except (KeyError, ValueError) as error:
         raise ProtocolError(
@@ -168,9 +195,9 @@ def _member(text: str, *, lacp: bool) -> Member:
     # our own end's state comes before the partner's; if it isn't shown, the port counts as in use
     state = int(_value(text.partition("details partner lacp pdu:")[0], "port state", str(_IN_USE)))
     # ``agreed``: LACP has put the port to use, by the bits of its state
-    return Member(
-        name, up=link == "up", aggregator=aggregator, agreed=not lacp or state & _IN_USE == _IN_USE, link=link
-    )
+    agreed = not lacp or state & _IN_USE == _IN_USE
+    failures = int(_value(text, "Link Failure Count", "0"))
+    return Member(name, up=link == "up", aggregator=aggregator, agreed=agreed, link=link, failures=failures)
 
 
 def _value(text: str, key: str, otherwise: str | None = None) -> str:

@@ -2,8 +2,13 @@
 # Finds out which other test guests this one hears on each NIC, and with frames of which size. It has no IP address.
 #
 #   send FILE ROUNDS MAC/MTU[/IP...]...   sends from these NICs once a second in the background, and updates FILE
+#   pulse FILE ROUNDS MAC/MTU...          the same, but sends five times a second, and times the gaps
 #   report FILE                           prints "rounds COUNT", "heard OWN_MAC OTHER_MAC BYTES" with the largest
 #                                         payload, and "answered OWN_MAC IP"
+#
+# After pulse, the report also has "gap OWN_MAC OTHER_MAC BYTES NUMBER SECONDS open|over" for each long time from which
+# no such frame has arrived, and "stalls COUNT" for how often this program was held up. A gap is measured by the times
+# that the sender writes into its frames, so a frame that has waited in a buffer doesn't shorten it.
 #
 # A NIC that hears nobody asks for its IPs with ARP probes. They come from 0.0.0.0, and change no ARP cache (RFC 5227).
 # A small frame is broadcast, as ARP does. A full one goes only to who was heard, so that no other guest gets it.
@@ -20,6 +25,10 @@ my $ARP = 'n n C C n a6 a4 a6 a4';    # two types, two lengths, the operation, s
 my $QUIET_ROUNDS = 10;
 my $ADDRESS = 'S n i S C C a6 x2';    # struct sockaddr_ll of packet(7)
 my ($MARK, $SMALL, $EVERYBODY) = ('pytest-pveha network trial', 64, "\xff" x 6);
+my $PAYLOAD = 'a32 d>';    # the mark, and when the frame was sent
+my $LONG = 2;    # seconds from which a gap is reported
+my $STALL = 4;    # a shorter stall can't explain a gap of 5 s, which is the least that fails a bond's member
+my ($pulses, $stalls) = (0, 0);
 
 sub content {
     my ($path) = @_;
@@ -77,7 +86,33 @@ sub receive_answers {
 sub send_frames {
     my ($nic) = @_;
     my %sizes = ($EVERYBODY => $SMALL, map { $_ => $nic->{mtu} } keys %{ $nic->{heard} });
-    send $nic->{socket}, pack("a$sizes{$_}", $MARK), MSG_DONTWAIT, address($nic, $_) for keys %sizes;
+    my $payload = pack $PAYLOAD, $MARK, Time::HiRes::time();
+    send $nic->{socket}, pack("a$sizes{$_}", $payload), MSG_DONTWAIT, address($nic, $_) for keys %sizes;
+}
+
+# A stream is the frames of one size from one sender. "ahead" is how far our clock is ahead of the sender's.
+sub time_frame {
+    my ($nic, $mac, $payload) = @_;
+    my $sent = (unpack $PAYLOAD, $payload)[1] // return;
+    my $ahead = Time::HiRes::time() - $sent;
+    my $name = sprintf '%0*v2X %d', ':', $mac, length $payload;
+    my $stream = $nic->{streams}{$name} //= { last => $sent, ahead => $ahead, gaps => [] };
+    $stream->{ahead} = $ahead if $ahead < $stream->{ahead};
+    push @{ $stream->{gaps} }, $sent - $stream->{last} if $sent - $stream->{last} >= $LONG;
+    $stream->{last} = $sent if $sent > $stream->{last};
+}
+
+sub gaps {
+    my ($nic) = @_;
+    my $lines = '';
+    for my $name (sort keys %{ $nic->{streams} // {} }) {
+        my $stream = $nic->{streams}{$name};
+        my @gaps = map { sprintf '%.2f over', $_ } @{ $stream->{gaps} };
+        my $open = Time::HiRes::time() - $stream->{ahead} - $stream->{last};
+        push @gaps, sprintf '%.2f open', $open if $open >= $LONG;
+        $lines .= "gap $nic->{mac} $name $_ $gaps[$_]\n" for 0 .. $#gaps;
+    }
+    return $lines;
 }
 
 sub receive_frames {
@@ -86,6 +121,7 @@ sub receive_frames {
         next if index($payload, $MARK) != 0;
         my $mac = substr $from, 12, 6;
         $nic->{heard}{$mac} = length $payload if length $payload > ($nic->{heard}{$mac} // 0);
+        time_frame($nic, $mac, $payload) if $pulses;
     }
 }
 
@@ -97,7 +133,9 @@ sub keep_report {
             $report .= sprintf "heard %s %0*v2X %d\n", $nic->{mac}, ':', $other, $nic->{heard}{$other};
         }
         $report .= "answered $nic->{mac} $_\n" for grep { $nic->{answered}{$_} } sort keys %{ $nic->{answered} };
+        $report .= gaps($nic);
     }
+    $report .= "stalls $stalls\n" if $pulses;
     store("$path.new", $report);
     rename "$path.new", $path or die "$path: $!\n";
 }
@@ -108,20 +146,27 @@ sub exchange {
     keep_report($path, 0);
     return if fork // die "fork: $!\n";
     open $_, '>', '/dev/null' for \*STDOUT, \*STDERR;
+    my $awake = Time::HiRes::time();
     for my $round (1 .. $rounds) {
         send_frames($_) for @nics;
         if ($round > $QUIET_ROUNDS) {
             send_probes($_) for @nics;
         }
-        for (1 .. 10) {    # a socket's buffer holds only a few jumbo frames
+        for my $step (1 .. 10) {    # a socket's buffer holds only a few jumbo frames
             Time::HiRes::sleep(0.1);
+            if ($pulses && $step % 2 == 0 && $step < 10) {
+                send_frames($_) for @nics;
+            }
             receive_frames($_) for @nics;
             receive_answers($_) for @nics;
+            my $now = Time::HiRes::time();
+            $stalls++ if $now - $awake >= $STALL;
+            $awake = $now;
         }
         keep_report($path, $round, @nics);
     }
 }
 
-my %VERBS = (send => \&exchange, report => sub { print content(@_) });
-my $verb = $VERBS{ shift // '' } // die "expected send or report\n";
+my %VERBS = (send => \&exchange, pulse => sub { $pulses = 1; exchange(@_) }, report => sub { print content(@_) });
+my $verb = $VERBS{ shift // '' } // die "expected send, pulse or report\n";
 $verb->(@ARGV);

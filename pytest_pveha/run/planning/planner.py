@@ -296,6 +296,8 @@ def longest_evacuation(
 
 def _seconds_besides_tests(staging: Staging, evacuation: Evacuation) -> float:
     """Return the most seconds for which an update's command, and trials, keep guests down."""
+    while_empty = staging.seconds_while_empty(evacuation.node)
     if staging.update:
-        return USUAL_COMMAND + longest(staging.proof_seconds(evacuation.node))
-    return longest(staging.seconds_before_return(evacuation.node)) if evacuation.elsewhere else 0.0
+        return USUAL_COMMAND + longest(while_empty + staging.proof_seconds(evacuation.node))
+    before_return = staging.seconds_before_return(evacuation.node) if evacuation.elsewhere else 0.0
+    return longest(while_empty + before_return)

@@ -69,7 +69,7 @@ def risks_of(site: Site, staging: Staging) -> list[str]:
 
 def ungranted_rows(staging: Staging) -> list[dict[str, Any]]:
     """Return the trials that aren't granted, as plans and journals list tests that are left out."""
-    return [
-        left_out.row(trial.step(), trial.title, left_out.NOT_GRANTED(kind=trial.consent))
-        for trial in staging.ungranted_trials
-    ]
+    rows = []
+    for trial in staging.ungranted_trials:
+        rows += [left_out.row(step, trial.title, left_out.NOT_GRANTED(kind=trial.consent)) for step in trial.steps]
+    return rows

@@ -41,6 +41,8 @@ from pytest_pveha.staging.moves.mover import SHOWS
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.undo import recover, require_undone, restore_production, start_stopped
 from pytest_pveha.staging.trials.received_frames import lost_by_move
+from pytest_pveha.staging.trials.trial import PlannedTrial
+from pytest_pveha.staging.trials.trial_run import CarryAlone
 from pytest_pveha.terms.finding import carrying, in_words
 from pytest_pveha.terms.refusals import ALREADY_DOWN, DOWNTIME_SPENT, NOT_EMPTIED, PRODUCTION_THERE, RUN_ENDED, refusal
 from pytest_pveha.terms.replaced_guests import is_replaced
@@ -164,6 +166,12 @@ class Stage:
         """
         self.servicing.awaits_reboot = False  # `pveha update` runs the trials after the reboot
         return self.trials.run_all(node, self._checkpoint)
+
+    def run_on_empty_node(self, trial: PlannedTrial, node: str, carry_alone: CarryAlone) -> None:
+        """Run a trial that needs a node without production. Raises as ``run_trials`` does, and HarmSeen."""
+        with writing_for(self._journal, None):
+            self.trials.run_on_empty_node(trial, node, self._checkpoint, carry_alone)
+            self._on_change()
 
     def repeat_trials(self, node: str | None) -> None:
         """Repeat the trials that must pass before a move, if they aborted or a fault may have changed their result.

@@ -18,7 +18,7 @@ from pytest_pveha.run.preparation.steps import Steps
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.trials.trial import PlannedTrial
-from pytest_pveha.staging.trials.trial_run import TROUBLES, TrialRun, told
+from pytest_pveha.staging.trials.trial_run import TROUBLES, CarryAlone, TrialRun, told
 from pytest_pveha.terms.finding import Finding
 
 Checkpoint = Callable[[], None]
@@ -53,8 +53,8 @@ class Trials:
         self._journal = journal
         self._steps = steps
         self._earlier_results = staging.tried_before
-        self.planned = staging.trials
-        self._late = [trial for trial in staging.trials if staging.restores_last and not trial.guards_faults]
+        self.planned = [trial for trial in staging.trials if not trial.needs_empty_node]
+        self._late = [trial for trial in self.planned if staging.restores_last and not trial.guards_faults]
         """Those that still wait for the restores."""
         self.reuses_results = staging.reuses_trials
         """Whether results from one node's return may also count for the next node's evacuation."""
@@ -91,6 +91,12 @@ class Trials:
         for trial in late:
             self._attempt(trial, None, checkpoint)
         return bool(late)
+
+    def run_on_empty_node(
+        self, trial: PlannedTrial, node: str, checkpoint: Checkpoint, carry_alone: CarryAlone
+    ) -> None:
+        """Run a trial that needs an empty node. Its failure cancels nothing."""
+        self._attempt(trial, node, checkpoint, carry_alone)
 
     def mark_up_to_date(self) -> None:
         """Note that the results reflect all faults so far, so that only a later fault outdates them."""
@@ -144,7 +150,9 @@ class Trials:
     def _has_passed(self, trial: PlannedTrial) -> bool:
         return any(result.what == trial.name and result.outcome == Trial.PASSED for result in self.results())
 
-    def _attempt(self, trial: PlannedTrial, node: str | None, checkpoint: Checkpoint) -> list[Trial]:
+    def _attempt(
+        self, trial: PlannedTrial, node: str | None, checkpoint: Checkpoint, carry_alone: CarryAlone | None = None
+    ) -> list[Trial]:
         """Run the trial once, and record its results. An error adds the result "unknown".
 
         The error also marks the trial as aborted, unless it is a refusal, such as for lack of a VMID.
@@ -153,7 +161,7 @@ class Trials:
             return []
         heed_interrupt(self._observer.site.clock)
         self._aborted.pop(trial.name, None)
-        trial_run = TrialRun(self._changes, self._inventory.never_touch, checkpoint, self.results())
+        trial_run = TrialRun(self._changes, self._inventory.never_touch, checkpoint, self.results(), carry_alone)
         step_id = self._steps.unique_id(trial.step(node))
         opening = TestOpen(step_id, trial.title, {}, trial.seconds(node), trial=True)
         description = f"{trial.name} trial on {node or 'all nodes'}"
@@ -165,7 +173,7 @@ class Trials:
                     results.append(result)
                     self._record(trial, result)
             except TROUBLES as error:
-                unknown = Trial(trial.name, "all that was planned", node or "", Trial.UNKNOWN, (), detail=told(error))
+                unknown = Trial(trial.name, trials.BROKE_OFF, node or "", Trial.UNKNOWN, (), detail=told(error))
                 results.append(unknown)
                 self._record(trial, unknown)
                 if not isinstance(error, PreflightRefused):
@@ -176,9 +184,9 @@ class Trials:
         return results
 
     def _record(self, trial: PlannedTrial, result: Trial) -> None:
-        """Write the result to the journal, and keep the findings that stop the run. An update relies on all trials."""
+        """Write the result to the journal, and keep the findings that stop the run. An update relies on its trials."""
         for finding in self._inventory.levels.of(trials.findings([result])):
-            if finding.counts and (self._inventory.updating or trial.guards_faults):
+            if finding.counts and (trial.guards_faults or (self._inventory.updating and trial in self.planned)):
                 self.failures.append(finding)
         if self.failures and not self.first_failure:
             self.first_failure = f"the {trial.name} trial failed on {result.node} ({result.subject})"

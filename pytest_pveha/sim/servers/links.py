@@ -169,7 +169,8 @@ def _told(facts: NodeFacts, bond: BondSpec) -> str:
     if lacp:
         head += "Transmit Hash Policy: layer3+4 (1)\n"
     else:
-        head += f"Primary Slave: None\nCurrently Active Slave: {up[0] if up else 'None'}\n"
+        active = next(iter(facts.world.bonds.in_use(facts.node, bond)), "None")
+        head += f"Primary Slave: None\nCurrently Active Slave: {active}\n"
     head += (
         f"MII Status: {'up' if up else 'down'}\nMII Polling Interval (ms): 100\nUp Delay (ms): 0\n"
         "Down Delay (ms): 0\nPeer Notification Delay (ms): 0\n"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.spec import BondSpec
@@ -17,6 +18,10 @@ class Bonds:
     def __init__(self, world: Core) -> None:
         self._world = world
         self._down: set[tuple[str, str]] = set()
+        self._chosen: dict[tuple[str, str], str] = {}
+        """Node and active-backup bond → the member that a command has made the active one."""
+        self.listeners: list[Callable[[], None]] = []
+        """They are called after a bond has changed."""
 
     @property
     def specs(self) -> tuple[BondSpec, ...]:
@@ -35,23 +40,44 @@ class Bonds:
         """Set the card's link up or down."""
         (self._down.discard if up else self._down.add)((node.name, member))
         self._world.truth("bond_member", {"node": node.name, "member": member, "up": up})
+        self._changed()
+
+    def activate(self, node: Node, bond: BondSpec, member: str) -> None:
+        """Make that member the active one of an active-backup bond."""
+        self._chosen[node.name, bond.name] = member
+        self._world.truth("bond_active", {"node": node.name, "bond": bond.name, "member": member})
+        self._changed()
+
+    def _changed(self) -> None:
         self._world.network_changed()
+        for listener in self.listeners:
+            listener()
+
+    def in_use(self, node: Node, bond: BondSpec) -> list[str]:
+        """Return the members that carry. Active-backup prefers its first member, as with ``bond-primary``."""
+        up = [member for member in bond.members if self.up(node, member)]
+        if bond.mode != "active-backup":
+            return up
+        chosen = self._chosen.get((node.name, bond.name))
+        return [chosen] if chosen in up else up[:1]
 
     def boot(self, node: Node) -> None:
         """Set all cards of the node up, as its configuration says."""
         self._down = {card for card in self._down if card[0] != node.name}
+        self._chosen = {place: member for place, member in self._chosen.items() if place[0] != node.name}
 
     def slow(self, bond: BondSpec) -> bool:
         """Return whether the bond asks its partner to send LACP packets every 30 s only."""
         return self._world.points.ask("lacp_slow", bond.lacp_rate == "slow", bond)
 
-    def carries(self, node: Node, network: str) -> bool:
-        """Return whether the network, if a bond of the node carries it, has a card that works."""
-        return all(
-            any(self.up(node, member) and self._any_good(bond, member) for member in bond.members)
-            for bond in self.specs
-            if network in bond.carries
-        )
+    def carries(self, node: Node, network: str, vlan: int = 0, size: int = 64) -> bool:
+        """Return whether such frames of the network, if a bond of the node carries it, have a card that works."""
+        for bond in self.specs:
+            working = (member for member in self.in_use(node, bond) if self._passes(node, bond, member, vlan, size))
+            if network in bond.carries and not any(working):
+                return False
+        return True
 
-    def _any_good(self, bond: BondSpec, member: str) -> bool:
-        return self._world.points.ask("bond_member_carries", True, bond, member)
+    def _passes(self, node: Node, bond: BondSpec, member: str, vlan: int, size: int) -> bool:
+        ask = self._world.points.ask
+        return ask("bond_member_passes", ask("bond_member_carries", True, bond, member), node, member, vlan, size)

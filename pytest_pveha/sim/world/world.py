@@ -85,7 +85,7 @@ class World(Hosting):
         self.paths = Paths(self)
         self.replication = Replication(self)
         self.storages = Storages(self, self.replication)
-        self.canaries = Canaries(self, self.storages, Frames(self, self._has_uplink))
+        self.canaries = Canaries(self, self.storages, Frames(self, self.bonds, self._has_link))
         self.guest_acts = GuestActs(self, self.replication, self.storages, self.canaries, self._has_uplink)
         self.requests = Requests(self)
         self.power = Power(self)
@@ -161,7 +161,7 @@ class World(Hosting):
 
         Returns None if a defect has a say, because its answer may depend on anything.
         """
-        if self.points.replaces("guest_reachable", "bond_member_carries", "switches_of"):
+        if self.points.replaces("guest_reachable", "bond_member_carries", "bond_member_passes", "switches_of"):
             return None
         guests = self.guests.values()
         processes = [
@@ -172,7 +172,10 @@ class World(Hosting):
         return processes, [guest.address for guest in guests], [self._has_uplink(node) for node in self.nodes.values()]
 
     def _has_uplink(self, node: Node) -> bool:
-        return node.bridge_up and self.bonds.carries(node, "guest") and self.switches.carries("guest")
+        return self._has_link(node) and self.bonds.carries(node, "guest")
+
+    def _has_link(self, node: Node) -> bool:
+        return node.bridge_up and self.switches.carries("guest")
 
     def guest_status(self, vmid: int) -> HTTPStatus:
         """Return the HTTP status with which the guest's application answers a GET."""

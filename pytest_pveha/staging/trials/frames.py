@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
-from typing import Final, Self
+from typing import ClassVar, Final, Self
 
 from pytest_pveha.errors import ProtocolError, SiteError, Unreachable
 from pytest_pveha.handles import programs
@@ -28,9 +28,7 @@ NICS: Final = 16
 """Of one guest. Further networks get further guests, one after another."""
 SILENCE: Final = 60
 """Rounds of a second without a frame that count as silence. Spanning tree may block a new port for 50 s."""
-_LONGEST: Final = 900
-"""Rounds after which a guest stops sending, whatever has become of the run."""
-_USUAL: Final = 60.0
+USUAL: Final = 60.0
 """Seconds to create, boot, hear and remove a guest on each node."""
 _REPORT: Final = "/tmp/pveha-frames"
 _ROUNDS: Final = re.compile(r"rounds (\d+)\n")
@@ -89,11 +87,11 @@ class NetworkTrial(PlannedTrial):
 
     @property
     def vmids(self) -> int:
-        turns = _in_turns(self.announced)
+        turns = in_turns(self.announced)
         return max((len({node for network in turn for node in network.ports}) for turn in turns), default=0)
 
     def seconds(self, node: str | None = None) -> float:
-        return _USUAL * len(_in_turns(self.announced))
+        return USUAL * len(in_turns(self.announced))
 
     def run(self, trial_run: TrialRun, node: str | None) -> Iterator[Trial]:
         """Exchange frames in each announced network, and yield the results. Only announced MAC addresses are used.
@@ -108,10 +106,10 @@ class NetworkTrial(PlannedTrial):
         networks = [network for network in networks if str(network.link) not in known_gaps]
         received = ReceivedFrames()
         # a guest has only so many NICs, so further networks get new guests in a further turn
-        for turn, turn_networks in enumerate(_in_turns(_shared(networks))):
+        for turn, turn_networks in enumerate(in_turns(_shared(networks))):
             if turn:
                 trial_run.clear()
-            _Exchange(trial_run, turn_networks, received).run()
+            Exchange(trial_run, turn_networks, received).run()
         yield from (result for result in judge(networks, received, trial_run.earlier) if node in (None, result.node))
 
 
@@ -124,7 +122,7 @@ def _is_public(survey: TrialSurvey, bridge: str) -> bool:
     return any(address.version == 4 and address.is_global for address in addresses)
 
 
-def _in_turns(networks: Sequence[GuestNetwork]) -> list[Sequence[GuestNetwork]]:
+def in_turns(networks: Sequence[GuestNetwork]) -> list[Sequence[GuestNetwork]]:
     return [networks[first : first + NICS] for first in range(0, len(networks), NICS)]
 
 
@@ -134,14 +132,20 @@ def _argument(network: GuestNetwork, node: str) -> str:
     return "/".join([port.mac, str(port.mtu), *network.gateways])
 
 
-class _Exchange:
+class Exchange:
     """One guest on each node with a NIC in each of these networks. What they report is added to ``received``."""
+
+    verb: ClassVar[str] = "send"
+    longest: ClassVar[int] = 900
+    """Rounds after which a guest stops sending, whatever has become of the run."""
 
     def __init__(self, trial_run: TrialRun, networks: Sequence[GuestNetwork], received: ReceivedFrames) -> None:
         self._trial_run, self._networks, self._received = trial_run, networks, received
         self._guests: list[OwnGuest] = []
         self._first_round: dict[str, int] = {}
         """Node → its guest's count of rounds when all were sending."""
+        self._reports: dict[str, str] = {}
+        """Node → its guest's latest report."""
 
     def run(self) -> None:
         """Start the guests, let each send frames, and wait until all hear each other or have been silent for long."""
@@ -149,7 +153,7 @@ class _Exchange:
         for guest in self._present():
             nics = [_argument(network, guest.node) for network in self._networks_on(guest.node)]
             try:
-                self._program(guest, "send", _REPORT, str(_LONGEST), *nics)
+                self._program(guest, self.verb, _REPORT, str(self.longest), *nics)
             except Unreachable:  # that says nothing about the guest, so the trial breaks off and is repeated
                 raise
             except SiteError as error:
@@ -191,6 +195,7 @@ class _Exchange:
         report = self._program(guest, "report", _REPORT)
         if (counted := _ROUNDS.match(report)) is None:
             raise ProtocolError(f"{guest.sid} reported {report[:80]!r}")
+        self._reports[guest.node] = report
         self._received.sizes |= {(own, other): int(size) for own, other, size in _HEARD.findall(report)}
         self._received.answers.update(_ANSWERED.findall(report))
         rounds = int(counted[1])

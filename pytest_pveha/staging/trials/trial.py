@@ -26,6 +26,8 @@ class PlannedTrial(ABC):
     """Whether moves and faults rely on it. Otherwise it runs with the restores, and its failure cancels nothing."""
     guards_moves: ClassVar[bool] = False
     """Whether it is repeated for a node before production leaves it, and before production returns to it."""
+    needs_empty_node: ClassVar[bool] = False
+    """Whether it runs only on a node without production, once, before a test takes that node down."""
 
     @classmethod
     @abstractmethod
@@ -61,6 +63,11 @@ class PlannedTrial(ABC):
 
         The caller removes the guests afterwards, and records any of ``trial_run.TROUBLES`` as "unknown".
         """
+
+    @property
+    def steps(self) -> list[str]:
+        """The names under which a run has it."""
+        return [self.step()]
 
     @classmethod
     def step(cls, node: str | None = None) -> str:

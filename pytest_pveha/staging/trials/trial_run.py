@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import Final
+from typing import Final, Protocol
 
 from pytest_pveha.errors import CantTell, NotMet, PreflightRefused, SiteError
+from pytest_pveha.handles.network.bonds import Bond
 from pytest_pveha.logbook.kinds import Note, Trial
 from pytest_pveha.observe.condition import wait_until
 from pytest_pveha.observe.progress import STALLED
@@ -24,6 +25,11 @@ TROUBLES: Final = (NotMet, CantTell, PreflightRefused, SiteError)
 """What keeps a trial from telling anything."""
 
 
+class CarryAlone(Protocol):
+    def __call__(self, node: str, bond: Bond, member: str, seconds: float, *, is_shared: bool) -> None:
+        """Let that member carry alone for so long, and restore the bond. Raises NoEffect if it wasn't alone."""
+
+
 def told(error: Exception) -> str:
     """Return what was seen when that trouble came up."""
     return error.last_seen if isinstance(error, NotMet | CantTell) else str(error)
@@ -39,6 +45,7 @@ class TrialRun:
     Args:
         may_go: raises if the run is to end. A trial calls it between its steps.
         earlier: the results of the run's trials so far.
+        carry_alone: is given only for an empty node.
     """
 
     def __init__(
@@ -47,9 +54,11 @@ class TrialRun:
         never_touch: Collection[str],
         may_go: Callable[[], None],
         earlier: Sequence[Trial] = (),
+        carry_alone: CarryAlone | None = None,
     ) -> None:
         # ``may_go`` raises if the run is to end; ``earlier`` has the results of the run's trials so far
         self._changes, self.may_go, self.earlier = changes, may_go, earlier
+        self.carry_alone = carry_alone
         self.observer, self.site, self.run_id = changes.observer, changes.observer.site, changes.dead_men.run
         self.survey = TrialSurvey(self.site, never_touch, earlier)
         self._guests: dict[str, OwnGuest] = {}

@@ -14,6 +14,7 @@ from pytest_pveha.faults import shaping
 from pytest_pveha.faults.safety.dead_man import STORE
 from pytest_pveha.handles.cluster.cluster_lease import lease_holder
 from pytest_pveha.handles.connect import connect
+from pytest_pveha.handles.network import bonds
 from pytest_pveha.handles.sim_client.clock import plug_controller
 from pytest_pveha.handles.sim_client.process import attach, runtime_directory
 from pytest_pveha.inventory import load
@@ -140,6 +141,8 @@ def left_on(observer: Observer) -> list[str]:
         found += [f"{node.name}: {device}" for device in shaping.devices(node, deadline)]
         found += [f"{node.name}: a stream"] * ("# pveha-" in node.command(deadline, "ps", "-eww", "-o", "args="))
         found += [f"{node.name}: timed reads"] * ("pveha-reads" in node.disk.names("/run", deadline))
+        for bond in bonds.bonds(node, deadline):
+            found += [f"{node.name}: {member.name} is down" for member in bond.members if not member.up]
     holder = lease_holder(site.nodes, site.clock)
     return [*found, *([f"the lease of {holder}"] if holder is not None else [])]
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from pytest_pveha.faults.bond_member_alone import BondMemberAlone
 from pytest_pveha.faults.catalogue import FAULTS
 from tests.support import whole_run
 from tests.support.spared_site import WITHOUT_TRIALS, mixed
@@ -131,12 +132,25 @@ class Staging(Cell):
         return [*super().words(here, inventory), "--pveha-node=pve2"]
 
 
+class InCableTrial(Staging):
+    """It is struck while one member of the emptied node's bond carries alone."""
+
+    def inventory(self, here: Place) -> Path:
+        consent = WITHOUT_TRIALS["consent"]
+        granted = {"consent": consent | {"faults": [*consent["faults"], "network-trials", "cable-trials"]}}
+        return mixed(here, granted, bonds={"bond0": {"members": ["eno3", "eno4"], "carries": ["guest"]}})
+
+
 def matrix() -> list[Cell]:
     """Return every cell. Those of one run follow each other."""
     kinds = {fault.kind for fault in FAULTS.values()} - {
         "update",
         "osd-noout",
     }  # tests/simulated/run/update kills whole updates
+    kinds.remove(BondMemberAlone.kind)
+    in_trial = [
+        InCableTrial(BondMemberAlone.kind, f"after {line}", way) for line in LINES for way in ("kill", "sigterm")
+    ]
     single = [cell for fault in (*sorted(kinds), *OTHER_MEANS) for cell in _of_fault(fault)]
     nested = [
         Nested(pair, f"after {line}", way)
@@ -151,7 +165,7 @@ def matrix() -> list[Cell]:
         for number in range(1, CHANGES + 1)
         for way in ("kill", "sigint")
     ]
-    return [*staging, *single, *nested, *live]
+    return [*staging, *single, *nested, *live, *in_trial]
 
 
 def _of_fault(fault: str) -> list[Cell]:

@@ -323,7 +323,7 @@ def test_no_guest_is_moved_to_where_its_vlan_is_missing(from_the_start):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("owner", "name"), [(Batch, "start"), (frames._Exchange, "_program")])
+@pytest.mark.parametrize(("owner", "name"), [(Batch, "start"), (frames.Exchange, "_program")])
 def test_one_lost_call_in_the_trial_brings_no_guest_home_to_a_lost_vlan(monkeypatch, owner, name):
     night = night_with_the_trial()
     night.empty()

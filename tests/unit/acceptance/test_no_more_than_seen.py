@@ -112,6 +112,11 @@ def test_untested_failures_are_listed_with_their_targets(lab: Lab) -> None:
     assert table(replace(lab.combined(), never_tested=[second_failure]), NOT_TESTED) == [
         ["A power cut.", "pve2, pve3"],
         ["A second failure during a recovery.", "the cluster"],
+        [
+            "The cables of bonds, if there are any.\n"
+            "No trial has shown that each member carries all guests' networks alone.",
+            "any node",
+        ],
         ["The loss of the whole site's power, and the start of all nodes and guests after it.", "the cluster"],
     ]
 

@@ -12,6 +12,7 @@ import pytest
 
 from pytest_pveha.errors import PreflightRefused, StopAsked, UsageError
 from pytest_pveha.faults.backup_restore import GuestRestored
+from pytest_pveha.faults.bond_member_alone import BondMemberAlone
 from pytest_pveha.faults.bonds import BondMemberLoss
 from pytest_pveha.faults.catalogue import FAULTS, Faults, from_plan
 from pytest_pveha.faults.ceph import CephNetworkCut, NooutSet, OsdKilled, OsdLost, OsdNooutSet
@@ -60,6 +61,7 @@ SAMPLES: tuple[Fault, ...] = (
     ServiceStopped("n1", "corosync", 812),
     LinkLoss("pveha-0a1b2c3d-link-loss-1", ("n1",), 1, (("n1", "10.1.0.1"), ("n2", "fd01::2"))),
     BondMemberLoss("n1", "bond0", "eno1"),
+    BondMemberAlone("pveha-0a1b2c3d-alone-1", "n1", "bond0", "eno2", ("eno1",), True, 0, 5.0, is_shared=True),
     SlowNetwork(
         "pveha-0a1b2c3d-slow-network-1", ("n1",), (("n1", "n2", 0),),
         (("n1", (("eno1", 5405, True, (("10.0.0.2", 5405),)),)),), (("n1", 1), ("n2", 2)), (3000, 750, 1500), 20.0,

@@ -54,6 +54,8 @@ def _ip(call: Invocation) -> Result:
             return _one(facts, what, name, family)
         case ["link", "set", "dev", name, ("up" | "down") as verb] | ["link", "set", name, ("up" | "down") as verb]:
             return _set(facts, name, up=verb == "up")
+        case ["link", "set", "dev", name, "type", "bond", "active_slave", member]:
+            return _activate(facts, name, member)
     return Result(255, err=f'Object "{" ".join(words)}" is unknown, try "ip help".\n')
 
 
@@ -119,6 +121,15 @@ def _set(facts: NodeFacts, name: str, *, up: bool) -> Result:
         facts.world.truth("guest_link", {"card": name, "node": facts.node.name, "up": up})
     else:
         return Result(1, err=f'Cannot find device "{name}"\n')
+    return Result()
+
+
+def _activate(facts: NodeFacts, name: str, member: str) -> Result:
+    bonds = facts.world.bonds
+    bond = next((bond for bond in bonds.specs if bond.name == name and bond.mode == "active-backup"), None)
+    if bond is None or member not in bond.members or not bonds.up(facts.node, member):
+        return Result(2, err="RTNETLINK answers: Invalid argument\n")
+    bonds.activate(facts.node, bond, member)
     return Result()
 
 
