@@ -102,6 +102,8 @@ def _add_changes(facts: RunFacts, lines: Sequence[Line]) -> None:
     for line, change in of_kind(lines, kinds.ChangeLine):
         if change.guest:
             facts.changed_guests.setdefault(change.guest, []).append(line.mono)
+        if change.type == "Created":
+            facts.created_guests.add(change.guest)
     for _, note in of_kind(lines, kinds.Note):
         if note.unhealed:
             facts.unhealed.append(note.text)

@@ -50,7 +50,8 @@ def guest_stops(facts: RunFacts) -> list[GuestStops]:
     for test, sids in running_by_test:
         guests |= sids
         audit_findings += test.audit_findings()
-    return [_row(facts, sid, running_by_test, audit_findings) for sid in sorted(guests - production.own(facts))]
+    guests -= production.own(facts) | facts.created_guests  # an interrupted trial's guests stay until the run's end
+    return [_row(facts, sid, running_by_test, audit_findings) for sid in sorted(guests)]
 
 
 def _tried(test: TestFacts) -> list[FaultRecord]:

@@ -408,6 +408,8 @@ class RunFacts:
     """What a run of version 0.2 had set up last."""
     changes: Sequence[kinds.ChangeLine] = ()
     """The moves, stops, held settings and test guests that aren't undone."""
+    created_guests: set[str] = field(default_factory=set)
+    """The run's test guests, with those of its trials."""
     changed_guests: dict[str, list[int]] = field(default_factory=dict)
     """Guest → when the run began to move, stop or create it, and when it had undone that (mono ns)."""
     left: SnapshotLine | None = None
