@@ -56,3 +56,4 @@ def test_the_run_counts_in_a_new_record_and_the_exception_lasts_its_year(shell: 
     unproven = {row["id"]: row["state"] for row in rows if row["state"] != "proven"}
     has_expired = datetime.fromisoformat(record["at"]) >= datetime(2028, 1, 4, tzinfo=UTC)
     assert unproven == {"vm:104": "can't be proven here" if has_expired else "accepted without proof"}
+    assert (record["tried_cables"], record["untried_cables"]) == ([], record["nodes"])
