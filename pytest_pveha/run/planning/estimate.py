@@ -9,15 +9,15 @@ from typing import Literal
 
 from pytest_pveha.results.history import plain
 from pytest_pveha.run.plan import PlanScene, usual_time
-from pytest_pveha.run.planning.pace import VM_RESTART, Pace
+from pytest_pveha.run.planning.pace import MARKED_RESTORE, VM_RESTART, Pace
 from pytest_pveha.run.planning.planned_tests import has_work, injecting_tests
 from pytest_pveha.run.selection.suite_test import Pin, SuiteTest, event_of
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range
 from pytest_pveha.terms.run_plan import RunPlan
 
-FURTHER_COPY = 45.0
-"""Seconds that each further copy adds to its group: its restore and boot overlap with the others'."""
+FURTHER_COPY = MARKED_RESTORE + 30.0
+"""The mark's seconds for each further copy of a group: its transfer, its checks and its removal, but no boot."""
 
 
 @dataclass(frozen=True, slots=True)

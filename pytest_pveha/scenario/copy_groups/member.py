@@ -145,14 +145,17 @@ class Member:
         yield from self.follow(may_be_helped)
 
     def follow(self, may_be_helped: Callable[[Member], bool]) -> Steps[None]:
-        """Wait until its services are back. After its hold, stop waiting if other copies may help it."""
+        """Wait until its services are back. After its hold, stop if other copies may help it, or nothing can."""
         is_new_boot = not self._starts[-1].booted and (self.watch is None or self.watch.at < self.started_at)
         watch = self.watch = watch_of(self._observer, self.copy)
         hold = self._clock.deadline(self._hold)
 
         def ask(_: Observer) -> Answer:
             answer = watch.look()
-            return yes(answer.saw) if hold.expired() and self.lacks_a_service and may_be_helped(self) else answer
+            if not (hold.expired() and self.lacks_a_service):
+                return answer
+            is_not_enabled = watch.services is not None and bool(watch.services.not_enabled)
+            return yes(answer.saw) if is_not_enabled or may_be_helped(self) else answer
 
         with suppress(NotMet, CantTell):  # the watch says how it ended
             yield from self._wait_for(Condition(f"the copy of {self.sid} has booted", ask, limit=self.copy.patience))
