@@ -250,7 +250,7 @@ NEEDS_GUEST_WITHOUT_HA: Final = GapCode(
     "needs-guest-without-ha",
     _UNPROVABLE,
     "It needs {needs:listed}, which HA doesn't restart.",
-    "Run {details}.",
+    "Make sure that {needs:listed} can run on another node, and run {details}.",
 )
 NEED_DID_NOT_JOIN: Final = GapCode(
     "need-did-not-join",
@@ -276,13 +276,13 @@ GIVES_UP: Final = GapCode(
     "gives-up",
     _UNPROVABLE,
     "It gives up if it starts before {needs:listed}, and HA may start them at once.",
-    "Make its service retry, and back it up again. Or keep them apart with {details}.",
+    "Make its service retry, and back it up again.",
 )
 MAY_GIVE_UP: Final = GapCode(
     "may-give-up",
     _UNPROVABLE,
     "It also needs {needs:listed}. Its copy never worked, so we can't tell whether it waits for that.",
-    "Keep them apart with {details}.",
+    "Make it start without the machines outside the cluster, and back it up again.",
 )
 MAY_WAIT_LONGER: Final = GapCode(
     "may-wait-longer",

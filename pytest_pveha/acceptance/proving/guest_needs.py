@@ -14,6 +14,7 @@ from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.versions import version_numbers
 
 SEEN_IN_A_COPY: Final = (
     gaps.COPY_LACKS_SERVICES,
@@ -69,7 +70,10 @@ def starts_too_early(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
     others = guest.not_kept_apart
     if guest.may_give_up:
         code = gaps.MAY_GIVE_UP if guest.needs.is_declared else gaps.GIVES_UP
-        return code(" and ".join(_rule(guest.sid, other) for other in others), needs=others)
+        if not _can_be_kept_apart(site, [guest.sid, *others]):
+            return code(needs=others)
+        rules = " and ".join(_rule(guest.sid, other) for other in others)
+        return code(remedy=f"{code.remedy} Or keep them apart with {rules}.", needs=others)
     if not guest.may_wait_longer:
         return None
     copied_in = site.copied_in(guest.sid)
@@ -77,6 +81,25 @@ def starts_too_early(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
     if then and site.rtos.get(guest.sid, 0) > (then.outlook.rto or 0):  # a copy waits for about its RTO
         return gaps.WAIT_UNTRIED()
     return gaps.MAY_WAIT_LONGER(seconds=guest.needs.waited, needs=others)
+
+
+def _can_be_kept_apart(site: Evidence, sids: Sequence[str]) -> bool:
+    """Return whether HA has such rules, and each guest keeps a node to fail over to if the owner adds all of them.
+
+    Resource affinity came with Proxmox VE 9.0 (pve-ha-manager 5.0.3, debian/changelog).
+    """
+    if any(() < version_numbers(site.versions.of_node(node).pve) < (9,) for node in site.members):
+        return False
+    guests = {sid: answer.forecast for sid, answer in site.answers.items()}
+    for sid in sids:
+        if sid not in guests:
+            return False
+        guest = guests[sid]
+        rivals = {*guest.outlook.kept_from, *(guest.needed if guest.needs.gives_up else ())}
+        rivals.update(other.sid for other in guests.values() if other.needs.gives_up and sid in other.needed)
+        if len(guest.outlook.hosts or site.members) < len(rivals) + 2:
+            return False
+    return True
 
 
 def _rule(sid: str, other: str) -> str:

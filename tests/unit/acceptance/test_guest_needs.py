@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import pytest
@@ -101,6 +102,18 @@ def test_a_guest_that_gives_up_is_proven_only_while_a_rule_keeps_it_apart(lab: L
     assert command in web(lab).remedy
     assert web(lab, guests=today(kept_from=[DB])).state is State.PROVEN
     assert web(lab, guests=today()).has_gap(gaps.GIVES_UP)
+
+
+@pytest.mark.parametrize(
+    ("db", "version"), [({"hosts": ["pve1", "pve2"]}, "9.1.9"), ({"kept_from": [OTHER]}, "9.1.9"), ({}, "8.4.14")]
+)
+def test_no_rule_is_proposed_that_ha_lacks_or_that_leaves_a_guest_no_failover(
+    lab: Lab, copied: Copied, db: dict[str, Any], version: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(lab, "run", partial(lab.run, pve=dict.fromkeys(NODES, version)))
+    copied(copy(needs=[DB], gives_up=True), db)
+    guest = web(lab)
+    assert (guest.has_gap(gaps.GIVES_UP), "ha-manager" in guest.remedy) == (True, False)
 
 
 def test_a_job_tries_each_new_backup_until_the_signer_accepts_the_guest(lab: Lab, copied: Copied) -> None:
