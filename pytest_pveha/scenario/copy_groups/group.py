@@ -84,7 +84,7 @@ class _Group:
             members = [member for member in members if member.sid in self._members]
             self._started = self._start(members)
             self._boot_ends = {member.sid: member.first_wait_ended for member in self._started}
-            self._needs.settle()
+            self._settle_in_turns()
             for member in list(self._started):
                 self._finish(member)
         return members
@@ -133,18 +133,43 @@ class _Group:
         assert self._room is not None
         members = [self._member(self._observer.site.guests[sid], is_needed=True) for sid in sorted(sids)]
         self._restore(members, self._room.node)
-        if without_room := [member for member in members if not (member.is_there or member.error)]:
-            self._remove_unwanted(self._room)
+        if without_room := [member for member in members if member.has_no_room]:
+            self._remove([member for member in self._started if not self._needs.is_wanted(member.sid)])
             self._restore(without_room, self._room.node)
         self._start(members)
 
-    def _remove_unwanted(self, room: Room) -> None:
-        for member in list(self._started):
-            if member.is_there and not self._needs.is_wanted(member.sid):
+    def _settle_in_turns(self) -> None:
+        """Find the copies' needs. If those don't all fit at once, the copies that are done make room for the others."""
+        for _ in self._boot_ends:
+            self._needs.settle(room_may_come=True)
+            waiting = list(filter(self._needs.awaits_room, self._started))
+            if not waiting:
+                return
+            done = self._all_but(waiting) or self._all_but(waiting[:1])
+            if not done:
+                break
+            self._remove(done)
+            for member in [member for member in self._members.values() if member.has_no_room]:
+                del self._members[member.sid]  # so that it is tried again
+        self._needs.settle()
+
+    def _all_but(self, members: Sequence[Member]) -> list[Member]:
+        """Return the running copies that these don't reach."""
+        kept = self._needs.with_peers(members)
+        return [member for member in self._members.values() if member.is_there and member not in kept]
+
+    def _remove(self, members: Sequence[Member]) -> None:
+        """Check these copies while they still have each other, and free their room."""
+        assert self._room is not None
+        running = [member for member in members if member.is_there]
+        for member in running:
+            if member in self._started:
                 self._finish(member)
-                member.remove()
-                room.release(member.sid)
-                del self._members[member.sid]  # so that it can join again
+        for member in running:
+            member.remove()
+            self._room.release(member.sid)
+            self._needs.forget(member.sid)
+            del self._members[member.sid]  # so that it can join again
 
     def _finish(self, member: Member) -> None:
         self._started.remove(member)

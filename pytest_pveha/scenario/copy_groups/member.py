@@ -85,6 +85,11 @@ class Member:
         return self.is_there and watch is not None and watch.was_seen and watch.answer.verdict == "no"
 
     @property
+    def has_no_room(self) -> bool:
+        """Whether it should have joined, and didn't fit."""
+        return self.is_needed and not (self.is_there or self.error)
+
+    @property
     def started_at(self) -> int:
         return self._starts[-1].began
 

@@ -6,7 +6,7 @@ that lacks a service gets only the guests that it has asked for, and only after 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -71,10 +71,33 @@ class Needs:
                 return True
         return any(sid == member.sid or sid in self._wishes(member).values() for member in self._lacking())
 
-    def settle(self) -> None:
-        """Connect and restart the copies that lack a service, until all are back or nothing more can help."""
+    def with_peers(self, members: Iterable[Member]) -> list[Member]:
+        """Return these copies, and all that they may reach, directly or through others."""
+        found = list(members)
+        for member in found:
+            found += [need for need in dict.fromkeys(self._needs_of(member)) if need not in found]
+        return found
+
+    def awaits_room(self, member: Member) -> bool:
+        """Return whether the copy lacks a service, and it or one of its peers has asked for a guest that didn't fit."""
+        asked_for: set[str] = set()
+        for asker in self.with_peers([member]) if member.lacks_a_service else ():
+            for address in self._asked(asker) if asker.lacks_a_service else ():
+                asked_for.update(self._having(address, asker))
+        return any(other.has_no_room for other in self._members.values() if other.sid in asked_for)
+
+    def forget(self, sid: str) -> None:
+        """Forget a copy that was removed, so that its guest can join again."""
+        self._stories.pop(sid, None)
+
+    def settle(self, *, room_may_come: bool = False) -> None:
+        """Connect and restart the copies that lack a service, until all are back or nothing more can help.
+
+        Args:
+            room_may_come: don't restart those that await room, because that would hide whether they wait.
+        """
         for _ in range(MOST_ROUNDS):
-            if not (self._connect_wishes() or self._restart_who_gave_up()):
+            if not (self._connect_wishes() or self._restart_who_gave_up(room_may_come)):
                 break
         # the hold has hidden how long these boot by themselves
         waiting = [member for member in self._members.values() if self._has_waited(member) and not member.is_needed]
@@ -117,9 +140,10 @@ class Needs:
             self._follow_again(restarting=())
         return bool(wishes)
 
-    def _restart_who_gave_up(self) -> bool:
+    def _restart_who_gave_up(self, room_may_come: bool) -> bool:
         """Restart the copies that have all they asked for, and still lack a service. Return False if there is none."""
         stuck = [member for member in self._lacking() if self._may_restart(member)]
+        stuck = [member for member in stuck if not (room_may_come and self.awaits_room(member))]
         # one whose need has given up may only be waiting for that
         restarting = [member for member in stuck if set(stuck).isdisjoint(self._needs_of(member))] or stuck
         for member in restarting:

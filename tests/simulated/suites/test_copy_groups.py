@@ -128,6 +128,27 @@ def test_copies_that_dont_fit_together_form_smaller_groups():
 
 
 @pytest.mark.slow
+def test_needed_guests_that_dont_fit_together_join_in_turns():
+    large = {"memory": "36 GiB", "memory_used": "1 GiB"}
+    asking = (
+        guest("vm:101", needs="vm:103"),
+        guest("vm:102", needs=["vm:101", "vm:104"]),
+        guest("vm:105", needs="vm:106"),
+    )
+    needed = guest("vm:103", "pve2"), guest("vm:104", "pve2", **large), guest("vm:106", "pve3", **large)
+    outcome = restored(*asking, *needed, words=("-k", "test_restored_beside and (101 or 102 or 105)", RESTORES[-1]))
+    assert set(verdicts(outcome).values()) == {"accepted"}, outcome.output
+    found = {
+        sid: (group.get("needs"), group.get("gives_up"), group.get("unmet")) for sid, group in groups(outcome).items()
+    }
+    assert found == {
+        "vm:101": (["vm:103"], None, None),
+        "vm:102": (["vm:101", "vm:104"], None, None),
+        "vm:105": (["vm:106"], None, None),
+    }
+
+
+@pytest.mark.slow
 def test_a_restore_that_fails_rejects_only_its_own_guest(tmp_path):
     (defect := tmp_path / "rotten.py").write_text(ROTTEN)
     outcome = restored(guest("vm:101"), guest("vm:102"), guest("vm:103"), defects=[str(defect)])
