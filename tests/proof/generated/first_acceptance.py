@@ -12,6 +12,7 @@ from typing import Any
 from ruamel.yaml import YAML
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.sim.world.model import Guest
 from pytest_pveha.sim.world.world import World
 from tests.oracle import signed_record
 from tests.oracle.truth import Spell, Truth
@@ -44,6 +45,8 @@ class FirstAcceptance:
     """The guests that may miss their RTO by the run's measurements, and that really need most of it."""
     lacking: set[str] = field(default_factory=set)
     """The guests that came up without a port, whose service really doesn't start at boot or needs another guest."""
+    needing: set[str] = field(default_factory=set)
+    """The guests for which the record has found their true needs. Those can keep them unproven."""
     in_time: set[str] = field(default_factory=set)
     """The HA guests whose last service was really back within their RTO, when a fork cut their node."""
     proven: set[str] = field(default_factory=set)
@@ -62,22 +65,26 @@ class FirstAcceptance:
         inventory = self.site.folder / SITE
         inventory.unlink()
         self._type("init", *access(self.site.pose_as_real()), "--no-questions", "--output", SITE)
-        offered = [f"plan {SITE} --preset acceptance --consent"]
-        while offered:
-            self.plans += 1
-            assert self.plans <= _MOST_PLANS, f"The plan keeps asking: {offered[0]}"
-            planned = self._type(*shlex.split(offered[0]), "--json", "plan.json")
-            offered = _ALLOW.findall(planned.out)
-        assert "\nconsent:\n" in planned.out, "The plan proposes no consent."
-        consent = signed(planned.out)
-        if f"`{_GO_ON}`" in " ".join(planned.out.split()):
-            consent += f"\n  {_GO_ON}"
+        consent = self.consent_for(f"plan {SITE} --preset acceptance --consent")
         inventory.write_text(f"{inventory.read_text()}\n{consent}\n")
         gaps = json.loads((self.site.folder / "plan.json").read_text())["stays_unproven"]
         assert all(gap["remedy"] for gap in gaps), gaps
         self.announced = {gap["id"]: gap["why"] for gap in gaps}
         self.is_told_of_no_guest = all(guest["id"] in self.announced for guest in self.site.call(promised_guests))
-        self.is_told_of_rejection = "Correct what stands in the way" in " ".join(planned.out.split())
+
+    def consent_for(self, command: str) -> str:
+        """Type that plan, allow all that it offers, and return the consent that it prints at last."""
+        offered = [command]
+        while offered:
+            self.plans += 1
+            assert self.plans <= _MOST_PLANS, f"The plan keeps asking: {offered[0]}"
+            name, *words = shlex.split(offered[0])
+            planned = self._type(name, "--json", "plan.json", *words)
+            offered = _ALLOW.findall(planned.out)
+        assert "\nconsent:\n" in planned.out, "The plan proposes no consent."
+        text = " ".join(planned.out.split())
+        self.is_told_of_rejection = "Correct what stands in the way" in text
+        return signed(planned.out) + (f"\n  {_GO_ON}" if f"`{_GO_ON}`" in text else "")
 
     def play(self) -> None:
         """Type the ordered command, and the ``--accept`` that it prints."""
@@ -98,6 +105,7 @@ class FirstAcceptance:
         self.in_time = {sid for sid in reality.listed if reality.trials.until_last_service(sid) <= reality.rto(sid)}
         self.slow = self._measured_as_slow(reality)
         self.lacking = self._seen_to_lack_a_service()
+        self.needing = self._seen_to_need_guests()
         failed = {*record.ids("guest", "failed")}
         all_return = all(reality.trials.recoveries[sid] <= reality.rto(sid) for sid in reality.listed)
         if failed and all_return and not self.overflows:
@@ -108,7 +116,7 @@ class FirstAcceptance:
     def faults(self) -> Iterator[str]:
         """Yield what the product has done wrong. A site may be unsignable if its plan has said so."""
         yield from self.untrue
-        for name in self.recorded.keys() - self.announced.keys() - self.slow - self.lacking:
+        for name in self.recorded.keys() - self.announced.keys() - self.slow - self.lacking - self.needing:
             yield f"The plan didn't announce {name}: {self.recorded[name]}"
         for name in self.announced.keys() - self.recorded.keys():
             yield f"{name} is proven, although the plan said: {self.announced[name]}"
@@ -140,6 +148,14 @@ class FirstAcceptance:
             if closed and closed == truly_closed[guest["guest"]]:
                 lacking.add(guest["guest"])
         return lacking
+
+    def _seen_to_need_guests(self) -> set[str]:
+        true_needs, needing = self.site.call(needs_by_guest), set()
+        for guest in (self._record().get("come_back") or {}).get("guests", ()):
+            found = set((guest.get("boot") or {}).get("group", {}).get("needs", ()))
+            if found and found == true_needs[guest["guest"]]:
+                needing.add(guest["guest"])
+        return needing
 
     def _reality(self, run: signed_record.TypedRun) -> signed_record.Reality:
         inventory = YAML(typ="safe").load(self.site.folder / SITE) | {"guests": self.site.call(promised_guests)}
@@ -176,6 +192,14 @@ def ports_that_stay_closed(world: World) -> tuple[dict[str, set[int]], dict[str,
         in_restart[guest.sid] = {service.port for service in services if service.starts != "yes"}
         in_copy[guest.sid] = in_restart[guest.sid] | {service.port for service in services if service.needs}
     return in_restart, in_copy
+
+
+def needs_by_guest(world: World) -> dict[str, set[str]]:
+    return {guest.sid: needs_of(guest) for guest in world.guests.values()}
+
+
+def needs_of(guest: Guest) -> set[str]:
+    return {need for service in guest.spec.services for need in service.needs}
 
 
 def promised_guests(world: World) -> list[dict[str, str]]:

@@ -60,9 +60,10 @@ class LivedInSite:
         return f"{site}, {self.memory_in_use:.0%} of the memory in use, {bmcs} BMCs, {backups}, policy {policy}"
 
 
-def draw(seed: int) -> LivedInSite:
+def draw(seed: int, counts: tuple[int, int] = (10, 40)) -> LivedInSite:
+    """Return the seed's site. ``counts`` are the fewest and the most guests."""
     chance = Random(f"lived in {seed}")
-    site = _filled(seed, chance.choice(_SHARES), is_outgrown=chance.random() < 0.05)
+    site = _filled(seed, counts, chance.choice(_SHARES), is_outgrown=chance.random() < 0.05)
     for guest in site.guests:
         _windows(guest, chance)
         if not guest["ha"] and guest["id"].startswith("vm:") and chance.random() < 0.15:
@@ -88,13 +89,13 @@ def grow_disks(world: World, disks: dict[str, int]) -> None:
     world.pbs.begin()
 
 
-def _filled(seed: int, share: float, *, is_outgrown: bool) -> Site:
+def _filled(seed: int, counts: tuple[int, int], share: float, *, is_outgrown: bool) -> Site:
     """Return the first draw on which HA has room at that share. If none has, enlarge the nodes of the closest one."""
     if is_outgrown:
-        site = _with_guests(seed, 0, max(_SHARES))
+        site = _with_guests(seed, counts, 0, max(_SHARES))
         fullest = max(_used([guest for guest in site.running if guest["node"] == node]) for node in site.nodes)
         return _with_at_least(site, fullest)
-    sites = [_with_guests(seed, attempt, share) for attempt in range(_DRAWS)]
+    sites = [_with_guests(seed, counts, attempt, share) for attempt in range(_DRAWS)]
     shortages = []
     for site in sorted(sites, key=_overload)[:_MOST_PLAYED]:
         fullest = _fullest_node(site)
@@ -113,11 +114,11 @@ def _with_at_least(site: Site, gib: float) -> Site:
     return site
 
 
-def _with_guests(seed: int, attempt: int, share: float) -> Site:
+def _with_guests(seed: int, counts: tuple[int, int], attempt: int, share: float) -> Site:
     """Return the seed's site. Only its guests, and what is drawn for them, differ between attempts."""
 
     def guests(site: Site, chance: Random) -> None:
-        _lived_in_guests(site, chance.randint(10, 40), Random(f"guests {seed} {attempt}"))
+        _lived_in_guests(site, chance.randint(*counts), Random(f"guests {seed} {attempt}"))
 
     def memory(site: Site, _: Random) -> None:
         site.simulator["node_memory"] = f"{math.ceil(_used_per_node(site) / share)} GiB"

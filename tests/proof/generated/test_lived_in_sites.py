@@ -24,13 +24,13 @@ KEPT = (2, 24, 28, 45, 8102)
 """No backups; a trunk that no trial covers; Ceph; the only BMC on a node that can't be emptied; a small ARC."""
 
 
-def seeds() -> list[int]:
+def seeds(kept: tuple[int, ...]) -> list[int]:
     first, _, last = os.environ.get("SEEDS", "").partition("-")
-    return list(range(int(first), int(last or first) + 1) if first else KEPT)
+    return list(range(int(first), int(last or first) + 1) if first else kept)
 
 
 @pytest.mark.proof
-@pytest.mark.parametrize("seed", seeds(), ids="seed-{}".format)
+@pytest.mark.parametrize("seed", seeds(KEPT), ids="seed-{}".format)
 def test_the_plan_foretells_the_record(seed: int) -> None:
     play(seed)
 

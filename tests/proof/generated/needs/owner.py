@@ -1,0 +1,161 @@
+"""The owner of a site with needs: a first acceptance, then the lines and the commands that the record proposes."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+from ruamel.yaml import YAML
+
+from tests.oracle import services
+from tests.oracle.services import Return
+from tests.oracle.signed_record import Record
+from tests.proof.generated.first_acceptance import FirstAcceptance
+from tests.proof.generated.histories.owner import Owner
+from tests.proof.generated.needs import changes
+from tests.support.lasting_site import SITE
+from tests.support.one_run import ordered_run
+
+_MOST_STEPS = 12
+_ADD = re.compile(r"`ha-manager add (\S+)`")
+_RULE = re.compile(r"`ha-manager rules add resource-affinity (\S+) --affinity negative --resources (\S+)`")
+_LINE = re.compile(r"add `(.+?)` under `backup.restore.guests`")
+_RESTART = re.compile(r"allow the restart that `pveha plan (.+?)` offers")
+
+
+@dataclass(frozen=True)
+class Audit:
+    """A record, and what forks of the site did at the same moment."""
+
+    record: Record
+    returns: dict[str, Return]
+
+    @property
+    def proven(self) -> set[str]:
+        return set(self.record.ids("guest"))
+
+    @property
+    def provable(self) -> set[str]:
+        """The guests that are really back within their RTO, and have their memory."""
+        rtos = {row["guest"]: row["rto"] for row in self.record.stored["come_back"]["guests"]}
+        return {sid for sid, truth in self.returns.items() if truth.has_memory and truth.serves <= rtos[sid]}
+
+    def figures(self) -> dict[str, Any]:
+        reasons = {row["id"]: row.get("why") for row in self.record.requirements}
+        signed = services.signed_times(self.record)
+        return {
+            "guests": len(self.returns),
+            "proven": len(self.proven),
+            "provable": len(self.provable),
+            "needless_gaps": {sid: reasons.get(sid) for sid in sorted(self.provable - self.proven)},
+            "late": {sid: [signed[sid], self.returns[sid].serves] for sid in services.late(self.record, self.returns)},
+        }
+
+
+@dataclass
+class OwnerWithNeeds(Owner):
+    seed: int = 0
+    description: str = ""
+    audits: dict[str, Audit] = field(default_factory=dict)
+    taken: list[str] = field(default_factory=list)
+    """The lines of the record that the owner has followed."""
+    _typed: list[list[str]] = field(default_factory=list)
+    """The steps since the last of those."""
+    _mended: set[str] = field(default_factory=set)
+    """The names of the guests whose lines those were."""
+
+    def live(self) -> None:
+        self._accept()
+        self._audit("the first run")
+        if self._take_advice():
+            self._audit("the advice")
+        self.step = "the moves"
+        self._log(f"moved: {self.site.call(changes.crowd)}")
+        self.record = self._write_record()
+        self._audit("the moves")
+
+    def _accept(self) -> None:
+        FirstAcceptance(self.site).prepare()
+        inventory = YAML(typ="safe").load(self.site.folder / SITE)
+        inventory["site"]["probes_per_second"] = 3  # saves CPU time
+        self.site.write_inventory(inventory)
+        ended = ordered_run(self.site)
+        self._log(ended.output)
+        (written,) = self.site.reports.glob("*/acceptance/*/acceptance.json")
+        self.record = Record(json.loads(written.read_bytes()), ended.returncode)
+
+    def _audit(self, step: str) -> None:
+        self.step = step
+        audit = self.audits[step] = Audit(self.record, self.site.call(changes.cut_each_node))
+        self._log(f"##### after {step}, in forks: {audit.returns}\n{audit.figures()}")
+        self._note(services.check(audit.record, audit.returns))
+
+    def _take_advice(self) -> bool:
+        """Follow the record until it proposes nothing new. Return whether it has proposed anything."""
+        for number in range(_MOST_STEPS):
+            if self._take_lines():
+                self._typed.clear()
+            elif commands := next(self._new_steps(), None):
+                self._typed.append(commands)
+                self._type_step(commands)
+            else:
+                return number > 0
+            self._pause()
+            self.record = self._write_record()
+        return True
+
+    def _take_lines(self) -> bool:
+        known = len(self.taken)
+        for row in self.record.requirements:
+            if row["kind"] == "guest" and row["state"] != "proven":
+                self._mend(row["id"], row["name"], row["why"])
+        return len(self.taken) > known
+
+    def _mend(self, sid: str, name: str, advice: str) -> None:
+        def take(line: str, act: Callable[..., object], *arguments: object) -> None:
+            if line not in self.taken and act(*arguments) is not False:
+                self._log(f"the owner takes: {line}")
+                self.taken.append(line)
+                self._mended.add(name)
+
+        for other in _ADD.findall(advice):
+            take(f"ha-manager add {other}", self.site.call, changes.add_to_ha, other)
+        rules = [(rule, sids) for rule, sids in _RULE.findall(advice) if f"the rule {rule}" not in self.taken]
+        for rule, sids in rules:
+            take(f"the rule {rule}", self.site.call, changes.keep_apart, rule, sids)
+        for line in _LINE.findall(advice):
+            take(line, self._add_line, line)
+        for options in _RESTART.findall(advice):
+            take(f"the restarts that the plan offers for {sid}", self._allow, ["plan", SITE, *shlex.split(options)])
+        if "Make its service retry" in advice and not rules:  # none is proposed, or HA hasn't taken it
+            take(f"{sid} retries", self.site.call, changes.make_it_retry, sid)
+        if "`systemctl enable " in advice:
+            take(f"systemctl enable in {sid}", self.site.call, changes.enable_services, sid)
+
+    def _add_line(self, line: str) -> None:
+        inventory = self.inventory
+        inventory["backup"]["restore"].setdefault("guests", {}).update(YAML(typ="safe").load(line))
+        self.site.write_inventory(inventory)
+
+    def _new_steps(self) -> Iterator[list[str]]:
+        """Yield the commands of each step that is worth a try: a run is due, or the owner has mended its guests."""
+        for step in self.record.stored["completeness"]["steps"]:
+            commands = [line for line in step["commands"] if line.startswith(("pveha plan", "pveha run", "pveha init"))]
+            is_worth_it = self.record.lacking or any(name in step["text"] for name in self._mended)
+            if commands and commands not in self._typed and is_worth_it:
+                yield commands
+
+    def _type_step(self, commands: list[str]) -> None:
+        for _, *words in map(shlex.split, commands):
+            if words[0] == "plan":
+                self._allow(words)
+            else:
+                self.type_run(*words)
+
+    def _allow(self, words: list[str]) -> None:
+        consent = FirstAcceptance(self.site).consent_for(shlex.join(words))
+        self.site.write_inventory(self.inventory | YAML(typ="safe").load(consent))
