@@ -114,7 +114,7 @@ def _seen_less(status: Status, proven_guests: Sequence[Requirement]) -> Iterator
     for guest in proven_guests:
         answer = status.evidence.answers.get(guest.id)
         boot = answer.forecast.boot if answer else None
-        if boot is None or not boot.shows_services:
+        if answer is None or not answer.forecast.shows_services:
             labels.append(guest.label)
         if boot is not None and boot.had_its_neighbours:
             never_alone.append(guest.label)

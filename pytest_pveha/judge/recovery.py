@@ -146,6 +146,13 @@ class GuestRecovery:
         return list(boot.lacked_alone or ())
 
     @property
+    def shows_services(self) -> bool:
+        """Whether its time holds for all its services. They wait for what we didn't see of the guests that it needs."""
+        boots = [guest.boot or Timed() for guest in self.needed.values()]
+        knows_its_needs = all(boot.shows_services and not boot.had_its_neighbours for boot in boots)
+        return self.boot is not None and self.boot.shows_services and knows_its_needs
+
+    @property
     def not_kept_apart(self) -> list[str]:
         """The guests that it needs, and that may fail together with it."""
         return [sid for sid, other in self.needed.items() if not are_kept_apart(self.outlook, sid, other.outlook)]

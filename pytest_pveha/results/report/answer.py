@@ -267,8 +267,8 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
         yield f"{listed(names, _MOST_NAMED)} booted with fewer guests than HA may start at once, and may be slower."
     if never_alone := [guest.name for guest in proven if guest.boot.had_its_neighbours]:
         yield unseen_needs(never_alone, _MOST_NAMED)
-    seen_less = [guest.name for guest in proven if not guest.boot.shows_services]
-    if seen_less:
+    with_all_services = {guest.sid for guest in site.forecasts if guest.shows_services}
+    if seen_less := [guest.name for guest in proven if guest.sid not in with_all_services]:
         yield unseen_services(seen_less, len(proven), _MOST_NAMED)
 
 

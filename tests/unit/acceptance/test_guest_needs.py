@@ -14,8 +14,9 @@ from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.proving_runs import AdvisedRequirement, ProvingRun
 from pytest_pveha.acceptance.repetition import due_steps
 from pytest_pveha.acceptance.untested import rows
-from pytest_pveha.logbook.kinds import GroupBoot, GuestOutlook, RecoveryTimes, Timed
+from pytest_pveha.logbook.kinds import GroupBoot, GuestOutlook, RecoveryTimes, Services, Timed
 from pytest_pveha.results.history.present_site import HaGuest
+from pytest_pveha.results.report.answer import unseen_services
 from pytest_pveha.terms.completeness import Kind, State
 from tests.unit.acceptance.conftest import NODES, NOW, POWER, Lab
 from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, UNTIMED, answers, restored, spared, turns
@@ -69,6 +70,13 @@ def test_a_guest_that_waits_is_signed_with_its_need_and_without_a_caveat(lab: La
     answer = lab.record()["answer"]
     assert (web(lab).state, answer["within"], "web" in answer["limits"]) == (State.PROVEN, 205 + 20 + 9, False)
     assert not [row for row in rows(lab.combined()) if WEB in row[1] or "guest" in row[1]]
+
+
+@pytest.mark.parametrize("of_db", [replace(copy(), services=Services([22])), restart()])
+def test_page_one_names_a_guest_if_we_saw_less_of_its_need(lab: Lab, copied: Copied, of_db: Timed) -> None:
+    copied(copy(needs=[DB]), {"boot": of_db.to_json()})
+    assert web(lab).state is State.PROVEN
+    assert unseen_services(["web"], 2 if of_db.shows_services else 1, 3) in lab.record()["answer"]["limits"]
 
 
 def test_only_a_guest_that_booted_with_fewer_keeps_the_caveat(lab: Lab, copied: Copied) -> None:
