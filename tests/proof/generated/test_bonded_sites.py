@@ -19,6 +19,7 @@ pytestmark = pytest.mark.proof
 
 NODES = ["pve1", "pve2", "pve3"]
 WEB, WIKI = {"id": "vm:101", "node": "pve1"}, {"id": "vm:102", "node": "pve2", "vlan": 20}
+IN_A_VNET = {"id": "vm:102", "node": "pve2", "settings": {"net0": "virtio=BC:24:11:00:00:66,bridge=office"}}
 ALL = ["guest", "corosync0", "corosync1"]
 
 
@@ -73,9 +74,7 @@ HEALTHY = {
     "a second bond": bonded(bonds=TWO_BONDS),
     "two nodes": bonded(carries=ALL) | PAIR,
     "Ceph": bonded("802.3ad", ["guest", "ceph_public"], ceph={"osds_per_node": 2}) | {"ceph": {}},
-    "a VNet": bonded(
-        vlan_aware=True, vlan_vnets={"office": 30}, guests=[WEB, WIKI | {"bridge": "office", "vlan": None}]
-    ),
+    "a VNet": bonded(vlan_aware=True, vlan_vnets={"office": 30}, guests=[WEB, IN_A_VNET]),
     "a container": bonded(guests=[WEB, WIKI | {"id": "ct:102"}]),
     "no guest yet": bonded("802.3ad", guests=[], vlan_aware=True, vlan_vnets={"office": 30}),
 }
