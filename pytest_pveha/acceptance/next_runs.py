@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from pytest_pveha.acceptance.model import READY, Status
+from pytest_pveha.acceptance.proving.guest_needs import SEEN_IN_A_COPY
 from pytest_pveha.acceptance.proving_runs import (
     BACKUP_TRIAL,
     QUICK_RUN,
@@ -192,13 +193,22 @@ def _retry_steps(status: AdvisedStatus, commands: NextCommands) -> Iterator[Next
             yield _with_wider_consent(proving_run.node, requirements, commands)
             continue
         if proving_run.restore:
-            run = _restores({proving_run.restore: requirements})
+            run = _restore_after_repair(status.evidence, proving_run.restore, requirements)
         else:
             run = _run(status.evidence, proving_run, requirements, times=1)
         text = words.joined(
             f"Remove what keeps {_names(requirements)} from being proven.", requirements[0].remedy, "Then run this"
         )
         yield _with_consent(status.evidence, replace(run, text=text), commands)
+
+
+def _restore_after_repair(site: Evidence, sid: str, requirements: Sequence[AdvisedRequirement]) -> _AdvisedRun:
+    """Return the run that tries the guest's copy again. The job boots it in its whole group, which may slow it down."""
+    run = _restores({sid: requirements})
+    job_notices = site.copied_in(sid) and all(needed.has_gap(*SEEN_IN_A_COPY) for needed in requirements)
+    if job_notices and _wants_one_run(site):
+        return replace(run, options=["--preset", purposes.ACCEPTANCE], purpose=purposes.ACCEPTANCE, only_due=True)
+    return run
 
 
 def _once_emptied(unproven: Sequence[AdvisedRequirement], commands: NextCommands) -> NextStep:

@@ -170,6 +170,14 @@ def test_a_unit_that_is_not_enabled_is_named(lab: Lab, copied: Copied) -> None:
     assert "`systemctl enable snmpd.service`" in web(lab).remedy
 
 
+def test_a_repaired_guest_is_tried_by_the_job_which_boots_its_whole_group(lab: Lab, copied: Copied) -> None:
+    lab.blocks["consent"] = CONSENT | {"purpose": "acceptance"}
+    copied(replace(lacking(), not_enabled=["snmpd.service"]))
+    commands = lab.record()["completeness"]["steps"][0]["commands"]
+    assert commands[-1].endswith("--preset acceptance --if-due")
+    assert job_restores_web(lab, guests=today(NOW.timestamp()))
+
+
 def test_more_guests_at_once_need_a_restore_only_beyond_the_rto(lab: Lab, copied: Copied) -> None:
     for _ in range(2):
         copied(copy(30))
