@@ -80,10 +80,7 @@ class Needs:
 
     def awaits_room(self, member: Member) -> bool:
         """Return whether the copy lacks a service, and it or one of its peers has asked for a guest that didn't fit."""
-        asked_for: set[str] = set()
-        for asker in self.with_peers([member]) if member.lacks_a_service else ():
-            for address in self._asked(asker) if asker.lacks_a_service else ():
-                asked_for.update(self._having(address, asker))
+        asked_for = self._asked_in_vain(member)
         return any(other.has_no_room for other in self._members.values() if other.sid in asked_for)
 
     def forget(self, sid: str) -> None:
@@ -113,15 +110,14 @@ class Needs:
             if address in story.peers:
                 for router in self._having(request.via, member):
                     (needs if router in self._observer.site.guests.sids else unmet).add(router)
-            elif member.lacks_a_service:
-                unmet.update(self._having(address, member) or [address])
+        unmet.update(self._asked_in_vain(member))
         resumes = story.resumes
         if len(story.holds) > 1:  # we haven't seen how long it works between two needs
             resumes += member.after_first_response
         return GroupBoot(
             copies,
             needs=sorted(needs),
-            unmet=sorted(unmet - needs),
+            unmet=sorted(unmet - needs - {member.sid}),
             gives_up=story.gives_up and not member.lacks_a_service,
             waited=round(min(story.holds, default=0.0), 1),
             resumes=0.0 if story.gives_up else round(resumes, 1),
@@ -188,6 +184,15 @@ class Needs:
         side_by_side(self._observer, steps)
 
     # --- who asks for whom
+
+    def _asked_in_vain(self, member: Member) -> set[str]:
+        """Return the guests and addresses without which the copy, or a peer that it waits for, lacks a service."""
+        unmet: set[str] = set()
+        if member.lacks_a_service:
+            for asker in [peer for peer in self.with_peers([member]) if peer.lacks_a_service]:
+                for address in self._asked(asker).keys() - self._story(asker).peers.keys():
+                    unmet.update(self._having(address, asker) or [address])
+        return unmet
 
     def _story(self, member: Member) -> _Story:
         return self._stories.setdefault(member.sid, _Story())

@@ -82,6 +82,7 @@ def test_each_kind_of_need_is_told_apart():
         guest("ct:113", needs=["vm:120", "vm:119"], retry=20),
         guest("vm:114", needs="192.0.2.7"),
         guest("vm:115", needs="vm:121"),
+        guest("vm:116", needs="vm:115"),
         guest("vm:119", also_asks=["vm:120"]),
         guest("vm:120", "pve2"),
         guest("vm:121", "pve2", ha=False),
@@ -94,6 +95,7 @@ def test_each_kind_of_need_is_told_apart():
         "ct:113": (["vm:119", "vm:120"], None, None),
         "vm:114": (None, None, ["192.0.2.7"]),
         "vm:115": (None, None, ["vm:121"]),
+        "vm:116": (["vm:115"], None, ["vm:121"]),
         "vm:119": (None, None, None),
         "vm:120": (None, None, None),
     }

@@ -23,7 +23,7 @@ _NEWER_SERVICES: dict[str, Block] = {
     "worker": {"port": 0},
     "docker": {"port": 8081, "held_by": "docker"},
     "high port": {"port": 50000},
-    "random port": {"port": 41000, "random_port": True},
+    "random port": {"port": 55000, "random_port": True},
     "not enabled": {"port": 9100, "starts": "by hand"},
 }
 

@@ -153,7 +153,8 @@ class OwnerWithNeeds(Owner):
         for _, *words in map(shlex.split, commands):
             if words[0] == "plan":
                 self._allow(words)
-            else:
+            elif "or have a longer one granted" in " ".join(self.type_run(*words).output.split()):
+                self._allow(["plan", SITE, "--preset", "acceptance", "--consent"])
                 self.type_run(*words)
 
     def _allow(self, words: list[str]) -> None:

@@ -16,8 +16,8 @@ from tests.proof.generated.test_lived_in_sites import seeds
 from tests.support.lasting_site import lasting_site
 from tests.support.proof import keep
 
-KEPT = (119102,)
-"""The copies that one guest has asked for take the room of another's need."""
+KEPT = (119102, 119103, 119106)
+"""Needs that don't fit together; VMs without an agent, and a repaired guest; needs whose own copies lack something."""
 
 
 @pytest.mark.proof
