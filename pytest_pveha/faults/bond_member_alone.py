@@ -39,7 +39,6 @@ class BondMemberAlone(Fault):
     family = CABLE_TRIALS
     danger = Danger.NETWORK
     stalls_ceph = True
-    spares_guests = True
     is_routine = True
     prerequisites = Prerequisites(programs=(IP, SYSTEMD_RUN))
     undo = (

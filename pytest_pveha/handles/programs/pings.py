@@ -36,6 +36,7 @@ class Ping:
 
     def __init__(self, address: str, size: int) -> None:
         self.address, self.is_ipv6 = address, ":" in address
+        self.destination = str(ip_address(address)), 0  # never a name, whose lookup may hang
         if self.is_ipv6:
             self.socket = socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)
         else:
@@ -53,7 +54,7 @@ class Ping:
 
     def send(self) -> None:
         with contextlib.suppress(OSError):  # there is no route
-            self.socket.connect((self.address, 0))
+            self.socket.connect(self.destination)
             if ip_address(self.socket.getsockname()[0]) != ip_address(self.address):
                 self.socket.send(self.request)
 

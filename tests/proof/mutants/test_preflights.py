@@ -490,6 +490,12 @@ ELSEWHERE = {
         "tests/simulated/staging/moves/test_move_decisions.py"
         "::test_a_sites_own_test_is_refused_a_move_that_would_kill_its_guest"
     ),
+    "bond_member_alone.py:preflight": "tests/simulated/staging/test_cable_trial.py"
+    "::test_no_member_carries_alone_unless_the_bond_is_as_its_undo_would_leave_it",
+    "cables.py:_require_empty": "tests/simulated/staging/test_cable_trial.py"
+    "::test_no_member_carries_alone_on_a_node_with_production",
+    "member.py:require_room": "tests/simulated/suites/test_copy_groups.py"
+    "::test_a_copy_that_has_made_room_for_production_rejects_nothing",
     "network.py:check_links": (
         "tests/unit/faults/test_link_numbers.py::test_an_inventory_that_counts_the_links_from_0_is_refused"
     ),

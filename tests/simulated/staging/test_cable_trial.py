@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from itertools import count
 from types import SimpleNamespace
 
@@ -125,6 +126,17 @@ def test_a_member_that_the_bond_has_left_meanwhile_proves_nothing():
     world.bonds.listeners.append(fail_over)
     with pytest.raises(NoEffect, match="not eno4 alone"):
         site.carry_alone("pve2", site.bond(), "eno4", SHARED)
+
+
+@pytest.mark.parametrize(("changes", "words"), [({"in_use": ("eno4",)}, "have just changed"), ({}, "no two members")])
+def test_no_member_carries_alone_unless_the_bond_is_as_its_undo_would_leave_it(changes, words, monkeypatch):
+    site = Bonded()
+    bond = site.bond()
+    fault = replace(BondMemberAlone.of("pveha-1", "pve2", bond, "eno4", SHARED, is_shared=True), **changes)
+    if not changes:
+        monkeypatch.setattr(bonds, "bond", lambda node, name: replace(bond, members=bond.members[:1]))
+    with pytest.raises(PreflightRefused, match=words):
+        fault.preflight(site.played.observer)
 
 
 def test_no_member_carries_alone_on_a_node_with_production():

@@ -26,6 +26,20 @@ from pytest_pveha.sim.defects import defect
 def rotten(site):
     site.replace("backup", lambda backup, newer: replace(backup, corrupt=backup.vmid == 101))
 """
+CROWDED = """
+from pytest_pveha.sim.defects import defect
+from pytest_pveha.sim.world import bridges
+
+@defect("production needs the memory of a copy that is booting")
+def crowded(site):
+    def give_way():
+        for guest in list(site.world.guests.values()):
+            if guest.content == "vm:101" and (neighbour := bridges.neighbour_of(site.world, guest)):
+                neighbour.gave_way = True
+                site.world.guest_acts.gone(guest, guest.config_node, "stopped", hard=True)
+
+    site.on("guest_answers", lambda guest: guest.content == "vm:102" and give_way())
+"""
 
 
 def guest(sid, node="pve1", needs=None, gives_up=False, retry=2, **more):
@@ -155,6 +169,13 @@ def test_a_restore_that_fails_rejects_only_its_own_guest(tmp_path):
     (defect := tmp_path / "rotten.py").write_text(ROTTEN)
     outcome = restored(guest("vm:101"), guest("vm:102"), guest("vm:103"), defects=[str(defect)])
     assert verdicts(outcome) == {"vm:101": "rejected", "vm:102": "accepted", "vm:103": "accepted"}, outcome.output
+
+
+@pytest.mark.slow
+def test_a_copy_that_has_made_room_for_production_rejects_nothing(tmp_path):
+    (defect := tmp_path / "crowded.py").write_text(CROWDED)
+    outcome = restored(guest("vm:101", boot_seconds=60), guest("vm:102"), defects=[str(defect)])
+    assert verdicts(outcome) == {"vm:101": "not proven", "vm:102": "accepted"}, outcome.output
 
 
 def test_a_released_consent_has_one_copy_at_a_time():
