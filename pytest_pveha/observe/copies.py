@@ -336,7 +336,8 @@ def started(copy: RestoredCopy, upid: str) -> Condition:
         answer = running.ask(observer)
         if answer.verdict == "no":
             for line in observer.site.copies.log(upid, copy.node):
-                if line.startswith("TASK ERROR: "):
+                # ``runs`` refuses the test of a copy that lacks settings, once the task has ended
+                if line.startswith("TASK ERROR: ") and not differences(observer, copy):
                     return never(line.removeprefix("TASK ERROR: "))
         return answer
 

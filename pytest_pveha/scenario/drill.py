@@ -13,7 +13,7 @@ from functools import cached_property
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, NoEffect, NotMet, PreflightRefused, SiteError
-from pytest_pveha.faults.backup_restore import Choice, chosen, copy_of, note_age
+from pytest_pveha.faults.backup_restore import Choice, chosen, note_age
 from pytest_pveha.faults.closed_network import ClosedNetwork, closed_network
 from pytest_pveha.faults.safety.objections.backups import NO_MEMORY, NO_SPACE
 from pytest_pveha.faults.safety.objections.codes import ObjectionKind, cause_of
@@ -30,12 +30,9 @@ from pytest_pveha.observe.copies import (
     can_respond,
     comes_up,
     plugged_in,
-    restored,
     runs,
-    started,
-    unlocked,
 )
-from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.side_by_side import Steps, side_by_side
 from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.passes import one_pass
 from pytest_pveha.readiness.booted_copies import END_UNSEEN, await_boot
@@ -43,6 +40,7 @@ from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.copies import NOT_ISOLATED, apart
 from pytest_pveha.readiness.inside_copies import COMMAND_FAILED, command_check
 from pytest_pveha.readiness.standby import checks_of_backups, checks_of_room
+from pytest_pveha.scenario.copy_groups.one_copy import OneCopy
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.scenario.standby import first_steps
 from pytest_pveha.scenario.takeover_steps import TakeoverStep, planned_turn, takeover_steps
@@ -50,12 +48,8 @@ from pytest_pveha.terms.expectations import NO_PROGRAMS
 from pytest_pveha.terms.finding import Finding, carried_by, define
 from pytest_pveha.terms.refusals import NETWORK_OPEN, NO_FREE_ID, SITE_CHANGING, refusal
 
-LASTS = 12 * 3600.0
-"""Seconds without progress after which a node removes a copy by itself."""
 TRIES, PAUSE = 20, "1 min"
 """How often a restore is tried while a sync, a backup or other work is in its way, and the time between two tries."""
-INSPECTS = 30.0
-"""Seconds between two looks at the closed network during a restore."""
 _NO_ROOM = frozenset({NO_MEMORY.name, NO_SPACE.name, NO_FREE_ID.name})
 
 NOT_TRIED = define(
@@ -207,25 +201,12 @@ class Drill:
             return None
         return replace(self._network, copies=frozenset([*(copy.sid for copy in self._running), *more]))
 
-    def _require_closed_network(self) -> None:
+    def _require_closed_network(self, *more: str) -> None:
         """Raise PreflightRefused if something else has joined the closed network, so that the copies are removed."""
-        network = self._with_copies()
+        network = self._with_copies(*more)
         if network is not None and (reasons := leaks(self._run.site.nodes[network.node], network)):
             message = f"the copies' network is no longer closed, so the drill ends: {'; '.join(reasons)}"
             raise refusal(NETWORK_OPEN, message)
-
-    def _inspecting(self, condition: Condition) -> Condition:
-        """Return the same condition, which also looks at the closed network during a long wait."""
-        due = self._clock.deadline(INSPECTS)
-
-        def ask_both(observer: Observer) -> Answer:
-            nonlocal due
-            if due.expired():
-                due = self._clock.deadline(INSPECTS)
-                self._require_closed_network()
-            return condition.ask(observer)
-
-        return replace(condition, ask=ask_both)
 
     def _check_again(self, turn: _Turn, copy: RestoredCopy) -> None:
         """Check that the copy still runs beside all others. Repeat its command if that has failed without them."""
@@ -277,19 +258,21 @@ class Drill:
         if self._network is not None and _has_outgrown(choice, turn.step, self._network):
             turn.line = replace(turn.line, alone="a newer backup has arrived, which needs other bridges or more memory")
             return
-        with ExitStack() as this_copy:
-            copy = this_copy.enter_context(copy_of(self._run, choice, LASTS, beside=self._running))
-            copy = replace(copy, network=self._with_copies(copy.sid))
+        one = OneCopy(self._run, turn.guest, lambda: self._require_closed_network(one.copy.sid))
+        with one.removal:
+            one.begin_restore(choice, self._running)
+            one.share(self._with_copies(one.copy.sid))
+            copy = one.copy
             turn.line = replace(turn.line, began=began, delay=copy.delay)
             try:
-                self._bring_up(turn, copy)
+                side_by_side(self._observer, [self._bring_up(turn, one)])
             except (NotMet, CantTell):
                 # an operator would give up here too, unless we only lost sight of the restore
                 if turn.line.started is not None or self._has_ended(copy):
                     turn.line = replace(turn.line, ended=self._now())
                 raise
             turn.line = replace(turn.line, ended=turn.line.back or self._now())
-            copies.enter_context(this_copy.pop_all())  # it came up, so it outlives this block
+            copies.enter_context(one.removal.pop_all())  # it came up, so it outlives this block
         if copy.network is not None:
             turn.copy = copy
             self._await_delay(turn)
@@ -298,19 +281,17 @@ class Drill:
         tasks = self._run.site.copies.restores(copy.sid, copy.node, copy.since)
         return bool(tasks) and not tasks[0].running
 
-    def _bring_up(self, turn: _Turn, copy: RestoredCopy) -> None:
+    def _bring_up(self, turn: _Turn, one: OneCopy) -> Steps[None]:
         """Wait for the restore, start the copy, and check it as far as it can respond. Note the steps in the turn."""
-        run = self._run
-        run.expect(self._inspecting(restored(copy)))
-        run.expect(unlocked(copy))
-        self._require_closed_network()
-        run.expect(started(copy, run.start(copy)))
+        yield from one.end_restore(one.expect)
+        yield from one.start(one.expect)
+        copy = one.copy
         turn.line = replace(turn.line, started=self._now())
         self._confirm_isolation(copy)
         if not can_respond(copy.sid, copy.original.saved or {}):
             turn.line = replace(turn.line, back=self._now(), checked=["process started"])
             return
-        run.expect(comes_up(copy))
+        yield from one.expect(comes_up(copy))
         boot = await_boot(self._observer, copy)
         turn.line = replace(turn.line, checked=[boot.checked or "responds"])
         # if the site has a command for the guest, that decides instead of a boot whose end we didn't see

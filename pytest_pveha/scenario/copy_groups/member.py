@@ -1,15 +1,15 @@
-"""One copy of a group, from its restore to its removal. Its moments are mono ns."""
+"""Follows the boots of one copy in a group. Its moments are mono ns."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import CantTell, NoEffect, NotMet, PreflightRefused, SiteError, UnsafeTarget
-from pytest_pveha.faults.backup_restore import Choice, copy_of
+from pytest_pveha.faults.backup_restore import Choice
 from pytest_pveha.handles.backup.neighbour import Heard
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.logbook.kinds import GroupBoot
@@ -20,17 +20,14 @@ from pytest_pveha.observe.condition import Condition, Met
 from pytest_pveha.observe.copies import RestoredCopy
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.side_by_side import Steps
-from pytest_pveha.readiness.booted_copies import boot_ends, has_booted, watch_of, with_lasting_offer
+from pytest_pveha.readiness.booted_copies import boot_ends, has_booted, watch_of
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.copies import apart, same_content, untouched
 from pytest_pveha.readiness.inside_copies import application
+from pytest_pveha.scenario.copy_groups.one_copy import OneCopy, Waiting
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.terms.refusals import SITE_CHANGING, refusal
 
-LASTS: Final = 12 * 3600.0
-"""Seconds without progress after which a node removes a copy by itself."""
-_MINDS: Final = 30.0
-"""Seconds between two questions whether a copy that doesn't respond has made room for production."""
 _OWN_ERRORS: Final = (NotMet, CantTell, NoEffect, PreflightRefused, SiteError, UnsafeTarget)
 """These end only the copy that they concern."""
 
@@ -52,8 +49,8 @@ class _Start:
         return max(delays)
 
 
-class Member:
-    """The copy of one guest.
+class Member(OneCopy):
+    """A copy whose boot is timed among others.
 
     Args:
         hold: the seconds for which it must do without a guest that it needs.
@@ -61,23 +58,15 @@ class Member:
     """
 
     def __init__(self, run: Scenario, guest: Guest, hold: float, *, is_needed: bool = False) -> None:
-        self._run, self._observer, self._clock = run, run.observer, run.site.clock
-        self.guest, self.sid, self.is_needed, self._hold = guest, guest.sid, is_needed, hold
-        self.removal = ExitStack()
+        super().__init__(run, guest, self.require_room)
+        self.is_needed, self._hold = is_needed, hold
         self.error: BaseException | None = None
         """What has ended it early."""
-        self.is_there = False
         self.watch: BootWatch | None = None
         """The newest; None if its boot isn't followed."""
         self.first_wait_ended = 0
-        self._copy: RestoredCopy | None = None
         self._restored_at = self._queued = 0
         self._starts: list[_Start] = []
-
-    @property
-    def copy(self) -> RestoredCopy:
-        assert self._copy is not None
-        return self._copy
 
     @property
     def lacks_a_service(self) -> bool:
@@ -119,14 +108,8 @@ class Member:
             self.remove()
 
     def restore(self, choice: Choice, beside: Iterable[RestoredCopy]) -> Steps[None]:
-        connected = self._run.site.may_connect_copies
-        restoring = copy_of(self._run, choice, LASTS, beside=beside, connected=connected, is_needed=self.is_needed)
-        self._copy = self.removal.enter_context(restoring)
-        self.is_there = True
-        yield from self._expect(copies.restored(self.copy))
-        yield from self._expect(copies.unlocked(self.copy))
-        self._copy = with_lasting_offer(self._observer, self.copy)
-        copies.keep_apart(self._observer, self.copy)
+        self.begin_restore(choice, beside, connected=self._run.site.may_connect_copies, is_needed=self.is_needed)
+        yield from self.end_restore(self._expect)
         self._restored_at = self._clock.now().mono
 
     def boot(self, may_be_helped: Callable[[Member], bool]) -> Steps[None]:
@@ -144,7 +127,7 @@ class Member:
         try:
             yield copies.stopped(self.copy)
             copies.keep_apart(self._observer, self.copy)
-            yield from self._start(self._wait_for)
+            yield from self._start(self.wait_for)
         except NotMet as error:
             raise CantTell(f"the copy of {self.sid} boots a second time", 0.0, error.last_seen) from None
         yield from self.follow(may_be_helped)
@@ -163,7 +146,7 @@ class Member:
             return yes(answer.saw) if is_not_enabled or may_be_helped(self) else answer
 
         with suppress(NotMet, CantTell):  # the watch says how it ended
-            yield from self._wait_for(Condition(f"the copy of {self.sid} has booted", ask, limit=self.copy.patience))
+            yield from self.wait_for(Condition(f"the copy of {self.sid} has booted", ask, limit=self.copy.patience))
         if is_new_boot:
             self._starts[-1].booted = watch.booted_at
 
@@ -181,10 +164,6 @@ class Member:
         for check in (same_content(copy), *application(copy), untouched(copy)):
             self._check(check)
 
-    def remove(self) -> None:
-        self.is_there = False
-        self.removal.close()
-
     def _held_back(self, end: int) -> int:
         """Return how much of the time since its first start wasn't its own boot.
 
@@ -194,10 +173,9 @@ class Member:
         own_boot = end - last.began + first.slower_than(last)
         return max(0, end - first.began - own_boot)
 
-    def _start(self, wait_for: Callable[[Condition], Steps[Met]]) -> Steps[None]:
-        self._run.site.copies.start(self.copy.sid, self.copy.node, self._clock.deadline(READ))
-        running = yield from wait_for(copies.runs(self.copy))
-        responding = yield from wait_for(copies.answers_inside(self.copy))
+    def _start(self, waiting: Waiting) -> Steps[None]:
+        running = yield from self.start(waiting)
+        responding = yield from waiting(copies.answers_inside(self.copy))
         self._starts.append(_Start(running.low, responding.high))
 
     def _check(self, check: Check) -> None:
@@ -206,29 +184,11 @@ class Member:
                 self._run.check(check)
 
     def _expect(self, condition: Condition) -> Steps[Met]:
-        if self.is_needed:
-            return self._wait_for(condition)
-        return self._run.expecting(self._minding_room(condition), self.sid)
-
-    def _wait_for(self, condition: Condition) -> Steps[Met]:
-        return (yield self._minding_room(condition))
-
-    def _minding_room(self, condition: Condition) -> Condition:
-        """Return the same condition, which refuses the test if the copy has been stopped for production's sake."""
-        due = self._clock.deadline(_MINDS)
-
-        def ask(observer: Observer) -> Answer:
-            nonlocal due
-            if due.expired() and self._restored_at and self.copy.has_neighbour:
-                due = self._clock.deadline(_MINDS)
-                self.require_room()
-            return condition.ask(observer)
-
-        return replace(condition, ask=ask)
+        return self.wait_for(condition) if self.is_needed else self.expect(condition)
 
     def require_room(self) -> None:
         """Raise PreflightRefused if the copy was stopped because production needed its memory."""
         with suppress(SiteError):
-            if self.copy.has_neighbour and self.heard().gave_way:
+            if self._restored_at and self.copy.has_neighbour and self.heard().gave_way:
                 why = f"the copy of {self.sid} was stopped, because production needed the memory of {self.copy.node}"
                 raise refusal(SITE_CHANGING, why)

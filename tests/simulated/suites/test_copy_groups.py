@@ -26,6 +26,13 @@ from pytest_pveha.sim.defects import defect
 def rotten(site):
     site.replace("backup", lambda backup, newer: replace(backup, corrupt=backup.vmid == 101))
 """
+NO_START = """
+from pytest_pveha.sim.defects import defect
+
+@defect("one copy can't start")
+def no_start(site):
+    site.replace("start_error", lambda error, guest, node: "no such CPU" if guest.content == "vm:101" else error)
+"""
 CROWDED = """
 from pytest_pveha.sim.defects import defect
 from pytest_pveha.sim.world import bridges
@@ -169,6 +176,15 @@ def test_a_restore_that_fails_rejects_only_its_own_guest(tmp_path):
     (defect := tmp_path / "rotten.py").write_text(ROTTEN)
     outcome = restored(guest("vm:101"), guest("vm:102"), guest("vm:103"), defects=[str(defect)])
     assert verdicts(outcome) == {"vm:101": "rejected", "vm:102": "accepted", "vm:103": "accepted"}, outcome.output
+
+
+@pytest.mark.slow
+def test_a_copy_that_cant_start_is_rejected_with_its_tasks_error(tmp_path):
+    (defect := tmp_path / "no_start.py").write_text(NO_START)
+    outcome = restored(guest("vm:101"), guest("vm:102"), defects=[str(defect)])
+    assert verdicts(outcome) == {"vm:101": "rejected", "vm:102": "accepted"}, outcome.output
+    (failed,) = (line.data for line in outcome.journal if line.kind == "expect" and line.data["outcome"] == "not_met")
+    assert "no such CPU" in failed["saw"]
 
 
 @pytest.mark.slow

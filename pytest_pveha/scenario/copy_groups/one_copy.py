@@ -1,0 +1,94 @@
+"""Restores one guest as a copy, starts it and removes it, for an acceptance's groups and for a standby's drill."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack
+from dataclasses import replace
+from typing import Final
+
+from pytest_pveha.clock import READ
+from pytest_pveha.faults.backup_restore import Choice, copy_of
+from pytest_pveha.handles.backup.closed_network import ClosedBridges
+from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.observe import copies
+from pytest_pveha.observe.answer import Answer
+from pytest_pveha.observe.condition import Condition, Met
+from pytest_pveha.observe.copies import RestoredCopy
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.side_by_side import Steps
+from pytest_pveha.readiness.booted_copies import with_lasting_offer
+from pytest_pveha.scenario.scenario import Scenario
+
+_LASTS: Final = 12 * 3600.0
+"""Seconds without progress after which a node removes a copy by itself."""
+_GUARDS: Final = 30.0
+"""Seconds between two calls of the guard during a wait."""
+
+Waiting = Callable[[Condition], Steps[Met]]
+
+
+class OneCopy:
+    """The copy of one guest. ``guard`` raises an error if the copy mustn't go on, and is called during each wait."""
+
+    def __init__(self, run: Scenario, guest: Guest, guard: Callable[[], None]) -> None:
+        self._run, self._observer, self._clock = run, run.observer, run.site.clock
+        self.guest, self.sid, self._guard = guest, guest.sid, guard
+        self.removal = ExitStack()
+        self.is_there = False
+        self._copy: RestoredCopy | None = None
+
+    @property
+    def copy(self) -> RestoredCopy:
+        assert self._copy is not None
+        return self._copy
+
+    def begin_restore(
+        self, choice: Choice, beside: Iterable[RestoredCopy], *, connected: bool = False, is_needed: bool = False
+    ) -> None:
+        """Start the restore's task; ``copy_of`` explains the arguments."""
+        restoring = copy_of(self._run, choice, _LASTS, beside=beside, connected=connected, is_needed=is_needed)
+        self._copy = self.removal.enter_context(restoring)
+        self.is_there = True
+
+    def share(self, network: ClosedBridges | None) -> None:
+        """Let it join these bridges, on which other copies run too."""
+        self._copy = replace(self.copy, network=network)
+
+    def end_restore(self, waiting: Waiting) -> Steps[None]:
+        """Wait until the copy is restored, and isolate it."""
+        yield from waiting(copies.restored(self.copy))
+        yield from waiting(copies.unlocked(self.copy))
+        self._guard()
+        self._copy = with_lasting_offer(self._observer, self.copy)
+        copies.keep_apart(self._observer, self.copy)
+
+    def start(self, waiting: Waiting) -> Steps[Met]:
+        """Start the isolated copy, and return when its process appeared."""
+        task = self._run.site.copies.start(self.copy.sid, self.copy.node, self._clock.deadline(READ))
+        return (yield from waiting(copies.started(self.copy, task)))
+
+    def remove(self) -> None:
+        self.is_there = False
+        self.removal.close()
+
+    def expect(self, condition: Condition) -> Steps[Met]:
+        """Wait for the condition, and record the result for the guest's test."""
+        return self._run.expecting(self._guarded(condition), self.sid)
+
+    def wait_for(self, condition: Condition) -> Steps[Met]:
+        """Wait for the condition, and record nothing."""
+        return (yield self._guarded(condition))
+
+    def _guarded(self, condition: Condition) -> Condition:
+        due = self._clock.deadline(_GUARDS)
+
+        def ask(observer: Observer) -> Answer:
+            nonlocal due
+            answer = condition.ask(observer)
+            if answer.final or due.expired():  # the guard may know why it has failed
+                due = self._clock.deadline(_GUARDS)
+                self._guard()
+            return answer
+
+        return replace(condition, ask=ask)
