@@ -139,7 +139,8 @@ def room_for_groups(inventory: InventoryFile, site: Site, tests: Sequence[SuiteT
             f"{gib(size)} of storage {restore.storage}; fewer if they don't fit. They are restored {at_once} at a "
             "time, and may slow the guests on their storage and node."
         )
-    if inventory.may_group_copies and any(FIXTURE in test.fixtures for test in tests):
+    restored = {test.footprint.guest for test in tests if FIXTURE in test.fixtures}
+    if inventory.may_group_copies and any(sid not in inventory.own_ids for sid in restored):
         lines.append("If a copy needs other guests, their copies join it. That adds about 10 min.")
     return lines
 

@@ -30,6 +30,7 @@ def handed_over() -> Iterator[LastingSite]:
         inventory["test_guests"]["try_vlans"] = {"vmbr0": [20]}
         site.write_inventory(inventory)
         plan = site.type("plan", *ACCEPTANCE[1:], "--consent", "--standing", "fri 07:00-23:00 UTC", limit=LIMIT)
+        assert "copies join" not in plan.output  # a test guest needs nobody
         site.write_inventory(inventory | YAML(typ="safe").load(signed(plan.output)))
         ended = site.type(*ACCEPTANCE, limit=LIMIT)
         assert (ended.returncode, gaps_of(site, ended)) == (0, set()), ended.output
