@@ -52,10 +52,13 @@ uses = pytest.mark.parametrize("use", [switch, notify])
 
 @uses
 def test_children_die_at_the_timeout(use: Use, child: Child, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rack_operator, "CALL", 1.0)
-    with pytest.raises(Unreachable):
-        use(child.words)
-    assert (child.says(), child.says()) == (b"began\n", b"")
+    for limit in (1.0, 20.0):  # on a busy machine, the first may end before the child has begun
+        monkeypatch.setattr(rack_operator, "CALL", limit)
+        with pytest.raises(Unreachable):
+            use(child.words)
+        if first_words := child.says():
+            break
+    assert (first_words, child.says()) == (b"began\n", b"")
 
 
 STILL_STARTING = (
