@@ -81,7 +81,7 @@ def nodes(site: Site) -> SiteNodes:
 
 @pytest.fixture(scope="session")
 def guests(site: Site) -> SiteGuests:
-    """Every HA guest of the inventory."""
+    """The test guests, and the inventory's HA guests that the run hasn't shut down."""
     return SiteGuests(site, site.guests)
 
 
