@@ -39,7 +39,7 @@ def check(command: Command) -> Iterator[Violation]:
     yield from _counts(command, run)
     yield from _unreported_outages(command, run)
     for row in run.verdict.get("downtime", ()):
-        if _ends_with_its_first_packet(command, run, row):
+        if any(_ends_with_its_first_packet(command, run, dated) for dated in _with_true_beginnings(run, row)):
             continue
         readings = product(_with_true_beginnings(run, row), _may_mean(run, row))
         if not any(_fits(command, run, dated, watched) for dated, watched in readings):
