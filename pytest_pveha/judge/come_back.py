@@ -112,5 +112,6 @@ class ComingBack:
         rows = [answer.row() for answer in self._answers]
         if (outlook := self._outlook) and outlook.guest_memory is not None:
             networks = self._networks or None
-            return ComeBack(self._times.failovers, rows, outlook.guest_memory, outlook.shortest_rto, networks)
+            memory, on_each_node = outlook.guest_memory, outlook.memory_on_each_node
+            return ComeBack(self._times.failovers, rows, memory, outlook.shortest_rto, networks, on_each_node)
         return ComeBack(self._times.failovers, rows) if rows else None

@@ -72,4 +72,6 @@ class ComeBack(Shape):
     """The bytes that HA guests may use, so that any node can fail."""
     shortest_rto: Omitted[float | None] = None
     networks: Omitted[AnyObject[Mapping[str, str]] | None] = None
-    """Each network → the worst outcome of its trial. These three are set only if no guest is under HA."""
+    """Each network → the worst outcome of its trial."""
+    memory_on_each_node: Omitted[Amount] = 0
+    """As in ``OutlookLine``. These four are set only if no guest is under HA."""

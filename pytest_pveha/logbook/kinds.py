@@ -1162,6 +1162,8 @@ class GroupBoot(Shape):
     """The seconds for which we kept its ``needs`` from it."""
     resumes: Omitted[float] = 0.0
     """The most seconds from the moment that its ``needs`` are back until its own services are."""
+    also_asked: Omitted[Sequence[str]] = ()
+    """The guests that it asked for in vain, although it lacked no service that we know of."""
 
 
 @model
@@ -1340,6 +1342,10 @@ class GuestOutlook(Shape):
     outside_needs: Omitted[Sequence[str]] = ()
     """The addresses of its `needs` in the inventory."""
 
+    @property
+    def networks(self) -> list[str]:
+        return [used for used in self.uses if not used.startswith("storage ")]
+
 
 @model
 class OutlookLine(LineData):
@@ -1355,6 +1361,8 @@ class OutlookLine(LineData):
     """Only if no guest is under HA: the bytes that HA guests may use, so that any node can fail; 0 if unknown."""
     shortest_rto: Omitted[float | None] = None
     """Only then: that of the inventory's tiers."""
+    memory_on_each_node: Omitted[int] = 0
+    """Only then: the bytes that guests may use on each node, so that any other one can take them all."""
 
 
 @model

@@ -6,12 +6,14 @@ was before the trial existed, and the record lists its cables as untested.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import ProofGap
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
+from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.trials import BROKE_OFF
 from pytest_pveha.terms import words
 from pytest_pveha.terms.configuration import Topic
@@ -62,12 +64,28 @@ def _step(node: str) -> str:
 
 
 def _has_passed(site: Evidence, node: str) -> bool:
-    """Return whether the node's newest trial left nothing out, and counts. A change of its network ends that."""
+    """Return whether the node's newest trial left nothing out, and counts.
+
+    A change of its network ends that, and so does a guest in a network that the trial didn't know.
+    """
     for result in site.tests.counted:
         if result.id == _step(node) and result.is_accepted and not result.findings:
             network = [one for one in result.run.settings if (one.topic, one.subject) == (Topic.NETWORK, node)]
+            if not _networks(answer.forecast for answer in site.answers.values()) <= _known_in(result.run):
+                return False
             return not (site.why_own_proof_ended(node, result.run) or site.why_reconfigured(result.run, network))
     return False
+
+
+def _known_in(run: SourceRun) -> set[str]:
+    """Return the networks of the run's guests. Without HA guests, it has also tried unused ones."""
+    come_back = run.verdict.come_back
+    unused = come_back.networks if come_back and come_back.networks else ()
+    return _networks(run.forecasts.values()).union(unused)
+
+
+def _networks(guests: Iterable[GuestRecovery]) -> set[str]:
+    return {network for guest in guests for network in guest.outlook.networks}
 
 
 def _has_no_bond(site: Evidence, node: str) -> bool:

@@ -193,6 +193,11 @@ def room_despite_a_loss(memory: Mapping[str, tuple[int, int]]) -> int:
     return min(free_memory(memory).values(), default=0) * (len(memory) - 1)
 
 
+def room_on_each_node(memory: Mapping[str, tuple[int, int]]) -> int:
+    """Return the bytes that new guests of any size may use on each node. HA may put all that fail on the same one."""
+    return min(free_memory(memory).values(), default=0) // 2
+
+
 def unplaced(
     sizes: Mapping[str, int], room: Mapping[str, int], allowed: Mapping[str, Collection[str]] | None = None
 ) -> list[Unplaced]:

@@ -11,7 +11,9 @@ from pytest_pveha.judge.recovery import longest_failover
 from pytest_pveha.judge.stored_come_back import ComeBack
 from pytest_pveha.logbook.kinds import Timed, Trial
 from pytest_pveha.terms import words
+from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
 from pytest_pveha.terms.durations import length, limit
+from pytest_pveha.terms.ha_timers import LOCKS_ANEW
 from pytest_pveha.terms.lists import listed
 
 _MOST_NAMED: Final = 4
@@ -27,15 +29,18 @@ class HandOver:
     """Each network → the worst outcome of its trial."""
     rto: float | None = None
     """The inventory's shortest."""
+    memory_on_each_node: int = 0
+    """The bytes that they may use on each node, whatever their sizes."""
 
     @classmethod
     def of(cls, oldest_first: Iterable[ComeBack | None]) -> HandOver:
         """Return the newest facts that these runs have."""
-        memory, networks, rto = 0, None, None
+        memory, networks, rto, on_each_node = 0, None, None, 0
         for come_back in filter(None, oldest_first):
             memory, networks = come_back.guest_memory or memory, come_back.networks or networks
             rto = come_back.shortest_rto or rto
-        return cls(memory, networks, rto)
+            on_each_node = come_back.memory_on_each_node or on_each_node
+        return cls(memory, networks, rto, on_each_node)
 
     def times(self, failovers: Mapping[str, Timed], it_restarts: str) -> str:
         """Return how soon HA restarts a guest, and what that leaves of the RTO. Forecasts begin with that time."""
@@ -50,9 +55,10 @@ class HandOver:
     def room(self) -> str:
         """The sentences about memory and the networks that work."""
         passed = [name for name, outcome in (self.networks or {}).items() if outcome == Trial.PASSED]
-        gib = self.memory // 2**30
+        gib, each = self.memory // 2**30, self.memory_on_each_node // 2**30
         return words.joined(
-            f"Any node can fail if evenly spread guests use at most {gib} GiB of memory." if gib else "",
+            f"Any node can fail if guests use at most {each} GiB of memory on each." if each else "",
+            f"Only many small, evenly spread guests come close to the limit of {gib} GiB in all." if gib else "",
             f"Frames pass between all nodes in {listed(passed, _MOST_NAMED)}." if passed else "",
         )
 
@@ -61,6 +67,7 @@ class HandOver:
             yield "We tried none of the guests' networks."
         elif unproven := [name for name, outcome in self.networks.items() if outcome != Trial.PASSED]:
             yield f"The network trial hasn't proven {listed(unproven, _MOST_NAMED)}."
-        yield "Guests that start together need longer."
+        yield f"If the node restarts before HA has fenced it, a guest may start up to {length(LOCKS_ANEW)} later."
+        yield f"Guests that start together need longer, and a container up to {length(LONGEST_MOUNT)} for each disk."
         if self.memory:
             yield "Ceph and ZFS need more memory as they fill."

@@ -10,7 +10,7 @@ from typing import Final
 from pytest_pveha.handles.cluster.tasks import RecentTask
 from pytest_pveha.handles.guests.guest_devices import Hardware, boot_settings
 from pytest_pveha.logbook.kinds import GuestOutlook, OutlookLine, RecoveryTimes
-from pytest_pveha.observe.failover.memory import room_despite_a_loss
+from pytest_pveha.observe.failover.memory import room_despite_a_loss, room_on_each_node
 from pytest_pveha.observe.failover.model import hanging
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.run.forecast.node_loss import TimedOutcome, outcomes
@@ -79,12 +79,11 @@ def outlook(
             if need.use == "disk" and sid in guests and guests[sid].ha:
                 guests[sid] = replace(guests[sid], restarts=False, why=str(need))
     has_ha_guests = any(guest.ha for guest in guests.values())
-    return OutlookLine(guests, sorted(guest_storage_pairs), earlier, None if has_ha_guests else _guest_memory(state))
-
-
-def _guest_memory(state: ClusterState) -> int:
-    """Return the bytes that HA guests may use; 0 unless every node reports its memory."""
-    return room_despite_a_loss(state.memory) if state.memory.keys() == set(state.site.nodes.names) else 0
+    line = OutlookLine(guests, sorted(guest_storage_pairs), earlier)
+    if has_ha_guests:
+        return line
+    memory = state.memory if state.memory.keys() == set(state.site.nodes.names) else {}
+    return replace(line, guest_memory=room_despite_a_loss(memory), memory_on_each_node=room_on_each_node(memory))
 
 
 def _storages(hardware: Hardware | None) -> set[str]:

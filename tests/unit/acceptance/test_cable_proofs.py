@@ -9,6 +9,7 @@ from pytest_pveha.judge.trials import BROKE_OFF
 from pytest_pveha.logbook.kinds import TestClose, TestOpen, Trial
 from pytest_pveha.terms.completeness import Kind, State
 from tests.support.journal_builder import Entry
+from tests.unit.acceptance.test_changing_site import answers
 
 STEP = "cable_trial[pve1]"
 
@@ -52,3 +53,12 @@ def test_a_failure_lasts_until_the_trial_passes_on_that_node(lab):
     assert (pve1(lab).state, pve1(lab).proving_run) == (State.FAILED, ProvingRun(node="pve1"))
     lab.run(more=trial("passed", "passed"))
     assert (pve1(lab).state, lab.combined().tried_cables) == (State.PROVEN, ["pve1"])
+
+
+@pytest.mark.parametrize(("gained", "tried"), [("storage san", ["pve1"]), ("vmbr0 VLAN 40", [])])
+def test_a_pass_doesnt_cover_the_network_of_a_later_guest(lab, gained, tried):
+    uses = ["storage nas", "vmbr0 VLAN 20"]
+    lab.run(more=trial("passed", "passed"), judged=answers(web={"uses": uses}), bonded_nodes=["pve1"])
+    lab.run(judged=answers(web={"uses": [*uses, gained]}), bonded_nodes=["pve1"])
+    record = lab.combined()
+    assert (record.tried_cables, "pve1" in record.untried_cables) == (tried, not tried)

@@ -50,9 +50,11 @@ def test_page_one_says_what_the_owner_can_count_on(site: LastingSite) -> None:
         "An RTO of 6 min leaves 2 min 35 s for its boot."
     )
     assert answer["basis"] == (
-        "Any node can fail if evenly spread guests use at most 111 GiB of memory. "
+        "Any node can fail if guests use at most 27 GiB of memory on each. "
+        "Only many small, evenly spread guests come close to the limit of 111 GiB in all. "
         "Frames pass between all nodes in dmz, vmbr0 and vmbr0 VLAN 20."
     )
+    assert "If the node restarts before HA has fenced it, a guest may start up to 2 min 20 s later." in answer["limits"]
     assert is_computed_again(site)
 
 

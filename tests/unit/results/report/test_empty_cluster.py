@@ -6,7 +6,7 @@ import pytest
 
 from pytest_pveha.judge.stored_come_back import ComeBack
 from pytest_pveha.logbook.kinds import RecoveryTimes, Timed
-from pytest_pveha.observe.failover.memory import room_despite_a_loss
+from pytest_pveha.observe.failover.memory import room_despite_a_loss, room_on_each_node
 from pytest_pveha.results.report.hand_over import HandOver
 
 GIB = 2**30
@@ -23,6 +23,11 @@ def test_a_boot_gets_what_the_slowest_failover_leaves(rto: float, left: str) -> 
 def test_the_smallest_node_limits_the_memory_of_evenly_spread_guests(totals: list[int], room: int) -> None:
     memory = {f"pve{number}": (total * GIB, 10 * GIB) for number, total in enumerate(totals)}
     assert room_despite_a_loss(memory) == room * GIB
+
+
+def test_the_promised_memory_holds_if_one_node_gets_all_guests_of_another() -> None:
+    memory = {"pve1": (100 * GIB, 10 * GIB), "pve2": (100 * GIB, 10 * GIB), "pve3": (50 * GIB, 5 * GIB)}
+    assert room_on_each_node(memory) == 20 * GIB
 
 
 def test_only_a_network_that_passed_in_its_newest_trial_is_promised() -> None:
