@@ -255,6 +255,8 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
         yield f"That isn't proven for {listed(others, _MOST_NAMED)}."
     yield _may_take(slower)
     yield from _without_ha(site)
+    if asking := _asking_for_guests_without_ha(site, proven):
+        yield f"The services of {listed(asking, _MOST_NAMED)} ask for a guest without HA, and may not work without it."
     yield from _untested_nodes(site)
     if by_agent := [guest.name for guest in proven if guest.only_agent]:
         yield f"For {listed(by_agent, _MOST_NAMED)}, “back” means only a first sign of life, such as a ping."
@@ -289,6 +291,12 @@ def _never_seen_starting(site: KnownSite, proven: Sequence[_Proven]) -> list[str
     timed_by_copy = {guest.sid: guest.name for guest in proven if guest.boot.by != Timed.RESTART}
     never_seen = [guest.sid for guest in site.forecasts if guest.outlook.start_unseen]
     return [timed_by_copy[sid] for sid in never_seen if sid in timed_by_copy]
+
+
+def _asking_for_guests_without_ha(site: KnownSite, proven: Sequence[_Proven]) -> list[str]:
+    """Return the names of those whose copies asked for such a guest, although all their services ran."""
+    under_ha = {guest.id for guest in site.of(Kind.GUEST)}
+    return [guest.name for guest in proven if guest.boot.group and not under_ha.issuperset(guest.boot.group.also_asked)]
 
 
 def _without_ha(site: KnownSite) -> Iterator[str]:

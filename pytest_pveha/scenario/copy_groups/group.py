@@ -84,6 +84,7 @@ class _Group:
             members = [member for member in members if member.sid in self._members]
             self._started = self._start(members)
             self._boot_ends = {member.sid: member.first_wait_ended for member in self._started}
+            self._needs.hold_those_that_ask(self._started)
             self._settle_in_turns()
             for member in list(self._started):
                 self._finish(member)

@@ -14,7 +14,7 @@ from pytest_pveha.handles.backup.neighbour import Heard
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.logbook.kinds import GroupBoot
 from pytest_pveha.observe import copies
-from pytest_pveha.observe.answer import Answer, yes
+from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.boot_watch import BootWatch
 from pytest_pveha.observe.condition import Condition, Met
 from pytest_pveha.observe.copies import RestoredCopy
@@ -65,13 +65,26 @@ class Member(OneCopy):
         self.watch: BootWatch | None = None
         """The newest; None if its boot isn't followed."""
         self.first_wait_ended = 0
-        self._restored_at = self._queued = 0
+        self._restored_at = self._queued = self._first_ports_at = 0
         self._starts: list[_Start] = []
 
     @property
     def lacks_a_service(self) -> bool:
         watch = self.watch
-        return self.is_there and watch is not None and watch.was_seen and watch.answer.verdict == "no"
+        is_incomplete = self.is_there and watch is not None and watch.was_seen and watch.answer.verdict == "no"
+        return is_incomplete and not self.has_unknown_ports
+
+    @property
+    def has_unknown_ports(self) -> bool:
+        """Whether we can't see that it lacks a service, because it has neither an agent nor a probe of a port."""
+        is_followed = self.is_there and self.watch is not None
+        return is_followed and self.copy.has_neighbour and not (self.copy.has_agent or self.copy.offer.ports)
+
+    @property
+    def ports(self) -> set[int]:
+        """The ports that it had opened at the last look."""
+        services = self.watch.services if self.watch else None
+        return set(services.ports if services else ())
 
     @property
     def has_no_room(self) -> bool:
@@ -120,6 +133,23 @@ class Member(OneCopy):
         if not copies.differences(self._observer, self.copy):
             yield from self.follow(may_be_helped)
         self.first_wait_ended = self.watch.at if self.watch and self.watch.has_ended else self._clock.now().mono
+        self._first_ports_at = self.first_wait_ended if self.ports else 0
+
+    def compare_after_its_hold(self) -> Steps[None]:
+        """Look at a copy that has come up once more. A service may end only when its own timeout is over."""
+        watch, held = self.watch, (self._clock.now().mono - self.started_at) / SECOND
+        assert watch is not None
+        hold = self._clock.deadline(max(0.0, self._hold - held))
+
+        def ask(_: Observer) -> Answer:
+            if not hold.expired():
+                return no(f"the copy of {self.sid} does without the guests that it asks for")
+            answer = watch.look()
+            return answer if answer.verdict == "cant_tell" else yes(answer.saw)
+
+        limit = self._hold + self.copy.patience
+        with suppress(NotMet, CantTell):  # the watch says how it ended
+            yield from self.wait_for(Condition(f"the copy of {self.sid} keeps its services", ask, limit=limit))
 
     def restart(self, may_be_helped: Callable[[Member], bool]) -> Steps[None]:
         """Stop the copy, start it again, and follow that boot. A failure says nothing against its backup."""
@@ -171,6 +201,8 @@ class Member(OneCopy):
         """
         first, last = self._starts[0], self._starts[-1]
         own_boot = end - last.began + first.slower_than(last)
+        if self.has_unknown_ports:  # it may have needed nobody, and then its first boot counts
+            own_boot = max(own_boot, self._first_ports_at - first.began)
         return max(0, end - first.began - own_boot)
 
     def _start(self, waiting: Waiting) -> Steps[None]:

@@ -2,6 +2,9 @@
 
 A lucky order of starts would hide both. So no copy reaches another at first, and one that comes up needs nothing. One
 that lacks a service gets only the guests that it has asked for, and only after its hold. It may then ask for more.
+
+We don't know the ports of a VM without an agent. It gets the guests that it has asked for, and then a restart. It has
+needed them if that opens a further port.
 """
 
 from __future__ import annotations
@@ -37,6 +40,12 @@ class _Story:
     was_restarted_since: bool = False
     gives_up: bool = False
     resumes: float = 0.0
+    ports: set[int] = field(default_factory=set)
+    """All that it has opened so far."""
+    has_opened_more: bool = False
+    """Whether it has opened a further port since its first connection."""
+    also_asked: Collection[str] = ()
+    """The guests that it had asked for when it came up alone."""
 
 
 class Needs:
@@ -87,6 +96,17 @@ class Needs:
         """Forget a copy that was removed, so that its guest can join again."""
         self._stories.pop(sid, None)
 
+    def hold_those_that_ask(self, members: Iterable[Member]) -> None:
+        """Hold the copies that have come up, but have asked for another guest. They may lose a service later."""
+        held = []
+        for member in members:
+            if member.is_there and member.watch is not None and not member.lacks_a_service:
+                asked = {sid for address in self._asked(member) for sid in self._having(address, member)}
+                self._story(member).also_asked = asked
+                if asked and member.watch.answer.verdict == "yes" and not member.has_unknown_ports:
+                    held.append(member)
+        self._take(member.by_itself(member.compare_after_its_hold()) for member in held)
+
     def settle(self, *, room_may_come: bool = False) -> None:
         """Connect and restart the copies that lack a service, until all are back or nothing more can help.
 
@@ -103,8 +123,9 @@ class Needs:
     def result(self, member: Member, copies: int) -> GroupBoot:
         """Return what the copy has shown, among so many that were started at once."""
         story = self._story(member)
-        if not (story.peers or member.lacks_a_service):
-            return GroupBoot(copies)
+        has_needed = story.has_opened_more if member.has_unknown_ports else bool(story.peers)
+        if not (has_needed or member.lacks_a_service):
+            return GroupBoot(copies, also_asked=sorted(story.also_asked))
         needs, unmet = set(story.peers.values()), set[str]()
         for address, request in self._asked(member).items():
             if address in story.peers:
@@ -144,7 +165,8 @@ class Needs:
         restarting = [member for member in stuck if set(stuck).isdisjoint(self._needs_of(member))] or stuck
         for member in restarting:
             story = self._story(member)
-            story.gives_up = story.was_restarted_since = True
+            story.was_restarted_since = True
+            story.gives_up |= not member.has_unknown_ports
         if restarting:
             self._follow_again(restarting)
         return bool(restarting)
@@ -152,6 +174,7 @@ class Needs:
     def _connect(self, member: Member, wishes: Mapping[str, str]) -> None:
         story, site, now = self._story(member), self._observer.site, self._clock.now().mono
         story.peers |= wishes
+        story.ports |= member.ports
         story.holds.append((now - max(story.connected_at, member.started_at)) / SECOND)
         story.connected_at, story.was_restarted_since = now, False
         networks = {address: self._members[sid].copy.network for address, sid in story.peers.items()}
@@ -160,14 +183,22 @@ class Needs:
         neighbour.connect(site.nodes[member.copy.node], member.copy.network, peers, self._clock.deadline(READ))
 
     def _follow_again(self, restarting: Collection[Member]) -> None:
-        followed = [member for member in self._lacking() if self._story(member).peers]
+        connected = [member for member in self._lacking() if self._story(member).peers]
+        followed = list(dict.fromkeys([*connected, *restarting]))
         self._take(
             member.by_itself((member.restart if member in restarting else member.follow)(self.may_be_helped))
             for member in followed
         )
         for member in followed:
+            story = self._story(member)
+            if member.has_unknown_ports:
+                if member.ports <= story.ports:
+                    continue
+                story.ports |= member.ports
+                story.has_opened_more = True
+                story.gives_up |= member.was_restarted
             if self._has_waited(member):
-                self._story(member).resumes = self._time_to_resume(member)
+                story.resumes = self._time_to_resume(member)
 
     def _time_to_resume(self, member: Member) -> float:
         """Return the most seconds from its needs' return until its own. It may have tried again at a lucky moment."""
@@ -198,7 +229,10 @@ class Needs:
         return self._stories.setdefault(member.sid, _Story())
 
     def _lacking(self) -> list[Member]:
-        return [member for member in self._members.values() if member.lacks_a_service]
+        return list(filter(self._may_lack_a_service, self._members.values()))
+
+    def _may_lack_a_service(self, member: Member) -> bool:
+        return member.lacks_a_service or (member.has_unknown_ports and self.may_be_helped(member))
 
     def _needs_of(self, member: Member) -> list[Member]:
         return [self._members[sid] for sid in self._story(member).peers.values()]

@@ -54,12 +54,12 @@ def guest(sid, node="pve1", needs=None, gives_up=False, retry=2, **more):
     return {"id": sid, "node": node, "boot_seconds": 10, "services": services, **more}
 
 
-def restored(*guests, faults=None, never_touch=(), words=RESTORES, **simulator):
+def restored(*guests, faults=None, never_touch=(), words=RESTORES, within="2 min", **simulator):
     """Return the run that restores these guests. An RTO of 3 minutes makes each hold a minute long."""
     blocks = {
         "guests": [{"id": one["id"], "tier": "gold"} for one in guests if one.get("ha", True)],
         "objectives": {"tiers": {"gold": {"rto": "3 min"}}},
-        "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "shared", "boot_within": "2 min"}},
+        "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "shared", "boot_within": within}},
     }
     with whole_run.place() as here:
         if faults:
@@ -169,6 +169,29 @@ def test_needed_guests_that_dont_fit_together_join_in_turns():
         "vm:102": (["vm:101", "vm:104"], None, None),
         "vm:105": (["vm:106"], None, None),
     }
+
+
+@pytest.mark.slow
+def test_a_worker_that_gives_up_after_its_boot_is_found():
+    worker = {"port": 0, "needs": "vm:102", "gives_up": True, "late": 45}
+    outcome = restored(guest("vm:101") | {"services": [worker]}, guest("vm:102", boot_seconds=50))
+    group = groups(outcome)["vm:101"]
+    assert (group["needs"], group["gives_up"]) == (["vm:102"], True), outcome.output
+
+
+@pytest.mark.slow
+def test_a_vm_without_an_agent_needs_a_guest_only_if_that_opens_a_further_port():
+    outcome = restored(
+        guest("vm:101", needs="vm:104", agent=False),
+        guest("vm:102", needs="vm:104", gives_up=True, agent=False),
+        guest("vm:103", also_asks=["vm:104"], agent=False),
+        guest("vm:104"),
+        within="4 min",
+    )
+    found = {sid: (group.get("needs"), group.get("gives_up")) for sid, group in groups(outcome).items()}
+    assert [found[f"vm:10{number}"] for number in (1, 2, 3)] == [(["vm:104"], None), (["vm:104"], True), (None, None)]
+    assert groups(outcome)["vm:103"]["also_asked"] == ["vm:104"]
+    assert boots(outcome)["vm:103"]["high"] < 30
 
 
 @pytest.mark.slow
