@@ -232,7 +232,9 @@ def _greatest(measure: str, results: Iterable[Result]) -> Claim | None:
 
 def _with_worst_figure(result: ClassicResult, requirement: Requirement) -> tuple[ClassicOutcome, Result] | None:
     """Return the classic test with the worst figure of its proofs, and the result that has it; None without one."""
-    worst = requirement.proofs[0] if requirement.proofs else None  # the proofs come worst first
+    # the proofs come worst first; a copy that never got all its services has no time
+    timed = (proof for proof in requirement.proofs if not (proof.figure and proof.figure.verdict == Outcome.NOT_PROVEN))
+    worst = next(timed, None)
     if not worst or not worst.result or not worst.figure:
         return None
     source = worst.result

@@ -16,8 +16,13 @@ from tests.proof.generated.test_lived_in_sites import seeds
 from tests.support.lasting_site import lasting_site
 from tests.support.proof import keep
 
-KEPT = (119102, 119103, 119106)
-"""Needs that don't fit together; VMs without an agent, and a repaired guest; needs whose own copies lack something."""
+KEPT = (
+    119102,  # needs that don't fit together
+    119103,  # VMs without an agent, and a repaired guest
+    119106,  # needs whose own copies lack something
+    119303,  # the slowest restore, beside copies that lack a service
+    119308,  # a VM without an agent that needs another guest
+)
 
 
 @pytest.mark.proof
