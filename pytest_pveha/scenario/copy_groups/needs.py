@@ -123,7 +123,9 @@ class Needs:
     def result(self, member: Member, copies: int) -> GroupBoot:
         """Return what the copy has shown, among so many that were started at once."""
         story = self._story(member)
-        has_needed = story.has_opened_more if member.has_unknown_ports else bool(story.peers)
+        has_needed = bool(story.peers)
+        if member.has_unknown_ports:  # a peer that doesn't work can't show that it isn't needed
+            has_needed = story.has_opened_more or any(peer.lacks_a_service for peer in self.with_peers([member]))
         if not (has_needed or member.lacks_a_service):
             return GroupBoot(copies, also_asked=sorted(story.also_asked))
         needs, unmet = set(story.peers.values()), set[str]()

@@ -186,10 +186,13 @@ def test_a_vm_without_an_agent_needs_a_guest_only_if_that_opens_a_further_port()
         guest("vm:102", needs="vm:104", gives_up=True, agent=False),
         guest("vm:103", also_asks=["vm:104"], agent=False),
         guest("vm:104"),
+        guest("vm:105", needs="vm:106", agent=False),
+        guest("vm:106", needs="192.0.2.50"),
         within="4 min",
     )
     found = {sid: (group.get("needs"), group.get("gives_up")) for sid, group in groups(outcome).items()}
     assert [found[f"vm:10{number}"] for number in (1, 2, 3)] == [(["vm:104"], None), (["vm:104"], True), (None, None)]
+    assert found["vm:105"] == (["vm:106"], None)  # that one never works, so we can't tell
     assert groups(outcome)["vm:103"]["also_asked"] == ["vm:104"]
     assert boots(outcome)["vm:103"]["high"] < 30
 
