@@ -531,10 +531,12 @@ class Choice:
     contents: Contents
     ejected: tuple[str, ...] = ()
     has_agent: bool = True
+    less_memory: int = 0
+    """As in ``RestoredCopy``."""
 
     @property
     def memory(self) -> int:
-        return configured_memory(self.contents.settings)
+        return self.less_memory or configured_memory(self.contents.settings)
 
     @property
     def unpacked(self) -> int:
@@ -567,6 +569,7 @@ class Choice:
             joins_with=self.original.saved or {nic: settings[nic] for nic in connected_nics(settings)},
             has_agent=self.has_agent,
             saved=settings,
+            less_memory=self.less_memory,
         )
 
 

@@ -20,6 +20,7 @@ from pytest_pveha.handles.backup.isolation import (
     lost_settings,
     open_links,
     own_name,
+    with_memory,
 )
 from pytest_pveha.handles.backup.restored_guests import TaskState
 from pytest_pveha.handles.guests import guest_process
@@ -120,6 +121,8 @@ class RestoredCopy:
     """The configuration in its backup."""
     cards: Cards = field(default_factory=dict, kw_only=True)
     """The addresses that the original had before the restore."""
+    less_memory: int = field(default=0, kw_only=True)
+    """The bytes that it gets instead of its original's memory, or 0. Such a copy only serves others."""
 
     @property
     def delay(self) -> int:
@@ -456,6 +459,8 @@ def keep_apart(observer: Observer, copy: RestoredCopy) -> None:
         site.copies.drop(copy.sid, site.nodes[copy.node], tuple(risky_keys), deadline(READ))
         settings = settings_of(observer, copy)
     changes = dict.fromkeys(copy.ejected, EMPTY_DRIVE) | own_name(copy.saved)
+    if copy.less_memory:
+        changes |= with_memory(settings, copy.less_memory)
     if copy.network is not None:
         changes |= joined(copy.joins_with, copy.network)
     if changes:

@@ -256,7 +256,8 @@ NEED_DID_NOT_JOIN: Final = GapCode(
     "need-did-not-join",
     _UNPROVABLE,
     "Its copy asked for {needs:listed}, and no copy of that ran beside it.",
-    "Make sure that {needs:listed} can be restored too, and that the consent has `closed-network`.",
+    "Make sure that {needs:listed} can be restored too, that there is room for both copies, and that the consent has "
+    "`closed-network`.",
 )
 NEEDS_MACHINE: Final = GapCode(
     "needs-machine",

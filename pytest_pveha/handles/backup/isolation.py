@@ -145,6 +145,11 @@ def new_volumes(settings: Mapping[str, str], saved: Collection[str]) -> list[int
     return [disk_size(options.get("size", "")) for options in drives]
 
 
+def with_memory(settings: Mapping[str, str], size: int) -> dict[str, str]:
+    """Return the changes that give a guest so many bytes. Proxmox refuses a balloon that is larger than the memory."""
+    return {"memory": str(size // 2**20)} | ({"balloon": "0"} if "balloon" in settings else {})
+
+
 def configured_memory(settings: Mapping[str, str]) -> int:
     """Return the guest's memory in bytes."""
     text = main_value(settings.get("memory", ""), "current")

@@ -72,6 +72,8 @@ class _Group:
         self._started: list[Member] = []
         """Those that were started at once, and aren't checked yet."""
         self._boot_ends: dict[str, int] = {}
+        self._may_shrink = False
+        """Whether a needed copy may get less memory than its original."""
 
     def boot(self, guests: Sequence[Guest]) -> list[Member]:
         """Take as many of the guests as fit, and at least one. Return those that have had their turn."""
@@ -105,6 +107,8 @@ class _Group:
         self._members[member.sid] = member
         try:
             choice = chosen(self._observer, member.guest, node)
+            if self._may_shrink and self._room is not None:
+                choice = self._room.shrunk(choice)
             if self._takes_room(choice, is_first=not others):
                 yield from member.restore(choice, others)
                 return
@@ -140,7 +144,10 @@ class _Group:
         self._start(members)
 
     def _settle_in_turns(self) -> None:
-        """Find the copies' needs. If those don't all fit at once, the copies that are done make room for the others."""
+        """Find the copies' needs. If those don't all fit at once, the copies that are done make room for the others.
+
+        A needed copy that still doesn't fit gets less memory. Nobody times its boot, and if it fails, it proves nobody.
+        """
         for _ in self._boot_ends:
             self._needs.settle(room_may_come=True)
             waiting = list(filter(self._needs.awaits_room, self._started))
@@ -150,9 +157,14 @@ class _Group:
             if not done:
                 break
             self._remove(done)
-            for member in [member for member in self._members.values() if member.has_no_room]:
-                del self._members[member.sid]  # so that it is tried again
+            self._try_again_to_join()
+        self._may_shrink = True
+        self._try_again_to_join()
         self._needs.settle()
+
+    def _try_again_to_join(self) -> None:
+        for member in [member for member in self._members.values() if member.has_no_room]:
+            del self._members[member.sid]
 
     def _all_but(self, members: Sequence[Member]) -> list[Member]:
         """Return the running copies that these don't reach."""

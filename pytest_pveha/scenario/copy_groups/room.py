@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import cached_property
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.backup_restore import Choice, recovery_nodes
@@ -16,6 +17,8 @@ from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.passes import one_pass
+
+_GIB: Final = 2**30
 
 
 class Room:
@@ -34,6 +37,12 @@ class Room:
         copies = [*self._reserved.values(), choice]
         memory, size = sum(copy.memory for copy in copies), sum(copy.size(self._site) for copy in copies)
         return choice.node == self.node and memory <= self._memory and size < self._space
+
+    def shrunk(self, choice: Choice) -> Choice:
+        """Return the choice with half of the memory that is left, if it needs more than is left. Others may follow."""
+        left = self._memory - sum(copy.memory for copy in self._reserved.values())
+        size = int(left / 2 // _GIB) * _GIB
+        return replace(choice, less_memory=size) if size > 0 and choice.memory > left else choice
 
     def reserve(self, choice: Choice) -> None:
         self._reserved[choice.guest.sid] = choice

@@ -172,6 +172,18 @@ def test_needed_guests_that_dont_fit_together_join_in_turns():
 
 
 @pytest.mark.slow
+def test_a_needed_guest_that_fits_nowhere_joins_with_less_memory():
+    database = guest("vm:102", "pve2", memory="60 GiB", memory_used="1 GiB")
+    words = ("-k", "test_restored_beside and 101", RESTORES[-1])
+    outcome = restored(guest("vm:101", needs="vm:102"), database, words=words)
+    group = groups(outcome)["vm:101"]
+    assert (group["needs"], group.get("unmet"), list(groups(outcome))) == (["vm:102"], None, ["vm:101"]), outcome.output
+    plans = [line.data["params"] for line in outcome.journal if line.kind == "fault.plan"]
+    assert plans[-1]["memory"] < 30 * 2**30
+    assert boots(outcome)["vm:102"] is None
+
+
+@pytest.mark.slow
 def test_a_worker_that_gives_up_after_its_boot_is_found():
     worker = {"port": 0, "needs": "vm:102", "gives_up": True, "late": 45}
     outcome = restored(guest("vm:101") | {"services": [worker]}, guest("vm:102", boot_seconds=50))

@@ -119,6 +119,8 @@ def _set(facts: NodeFacts, guest: Guest, given: dict[str, str]) -> Result:
     bridges.report_plugs(facts.world, guest)
     if guest.created and not done.status:
         guest.name = given.get("name") or given.get("hostname") or guest.name
+        if "memory" in given and not guest.processes:
+            guest.spec = replace(guest.spec, memory_bytes=int(given["memory"]) << 20)
     if done.status or guest.kind != "vm":
         return done
     words = " ".join(f"-{key} {value}" for key, value in given.items())
