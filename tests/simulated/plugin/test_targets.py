@@ -161,7 +161,7 @@ def test_a_vm_without_an_agent_is_restored_only_with_a_closed_network(options: t
     with whole_run.place() as here:
         output, targets = planned(here, blocks, simulator, "-k", "test_restored", *options)
     assert targets.keys() == {f"test_restored_beside_itself[{restored}]"}
-    assert ("faults: [restore, copy-network]" in output) == bool(options)
+    assert ("faults: [restore, copy-network, closed-network]" in output) == bool(options)
 
 
 @pytest.mark.slow
