@@ -12,6 +12,7 @@ from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.node_turns import node_turns
 from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.proving_runs import AdvisedStatus, with_proving_runs
+from pytest_pveha.acceptance.proving.guests import guests_of
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.acceptance.whose_turn import due_tests
 from pytest_pveha.inventory.power import controls, means_of
@@ -31,13 +32,15 @@ def record_needs(status: Status) -> RecordNeeds:
     lasting_nodes = [node for node in site.nodes if _own_proof_lasts(site, then, node)]
     timed_boots = {guest.id: run for guest in status.of(Kind.GUEST) if (run := timed_in(site, guest.id))}
     expiring_boots = {sid for sid, run in timed_boots.items() if then.expires_soon(run)}
+    copies = {guest.sid: guest.renewable_copy for guest in guests_of(site)}
+    expiring_copies = {sid for sid, run in copies.items() if run and then.expires_soon(run)}
     proven_guests = {guest.id for guest in status.of(Kind.GUEST) if guest.state is State.PROVEN}
     due = due_tests(status)
     lacking_restores = {guest.id for guest in status.of(Kind.GUEST) if restore_test(guest.id) in due}
     return RecordNeeds(
         master_turns=_master_turns(status),
         stands_for={node: _with_its_hardware(site, node, lasting_nodes) for node in site.nodes},
-        restores=frozenset(lacking_restores | (expiring_boots - site.inventory.may_restart)),
+        restores=frozenset(lacking_restores | expiring_copies | (expiring_boots - site.inventory.may_restart)),
         lasting_boots=frozenset(proven_guests - expiring_boots),
     )
 
