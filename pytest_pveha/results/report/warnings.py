@@ -68,8 +68,8 @@ def _only_reads(test: str) -> bool:
 
 
 def _rank(warned: _Warned) -> tuple[bool, bool]:
-    """What was seen comes first, then what couldn't be checked, then what the inventory doesn't say."""
-    return warned.finding.code == "not-in-inventory", warned.finding.verdict != "rejected"
+    """What was seen comes first, then what couldn't be checked, then what is true of most sites."""
+    return warned.finding.code in ("late-storage", "not-in-inventory"), warned.finding.verdict != "rejected"
 
 
 def _group(code: str, same: Sequence[_Warned], names: Mapping[str, str]) -> WarningGroup:
