@@ -490,10 +490,11 @@ def _connected(observer: Observer, copy: RestoredCopy, closed: ClosedNetwork, ho
     node, network = observer.site.nodes[copy.node], replace(closed.network, copies=frozenset({copy.sid}))
     try:
         closed.inject(observer)
-        if not (reasons := leaks(node, network)):
+        node_links = links(node)
+        if not (reasons := leaks(node, network, node_links)):
             nics = connected_nics(copy.joins_with)
             leases = {port_of(copy.sid, nic): _address_of(copy.joins_with[nic], copy.cards, hosts) for nic in nics}
-            neighbour.start(node, network, leases, hosts, observer.site.clock.deadline(READ))
+            neighbour.start(node, network, leases, hosts, observer.site.clock.deadline(READ), node_links)
             return replace(copy, network=network, has_neighbour=True)
     except SiteError as error:
         reasons = [str(error)]

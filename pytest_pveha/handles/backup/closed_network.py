@@ -105,12 +105,13 @@ def removal_if_empty(name: str) -> ShellLine:
     return ignoring_errors(one_of(has_port, quote(*removal(name))))
 
 
-def leaks(node: Node, network: ClosedBridges) -> list[str]:
+def leaks(node: Node, network: ClosedBridges, node_links: Mapping[str, JsonObject] | None = None) -> list[str]:
     """Return each reason why the restored copies' bridges aren't sealed off from the node and other networks.
 
     Only the copies' NICs may be on them, and the node must take no packets from them. Empty means that this holds.
+    Pass ``node_links`` only if you have just read them.
     """
-    node_links, bridges = links(node), sorted(network.names.values())
+    node_links, bridges = node_links or links(node), sorted(network.names.values())
     numbers = {GuestId.of(sid).number for sid in network.copies}
     reasons = [f"bridge {name} is missing" for name in bridges if name not in node_links]
     for name, link in node_links.items():

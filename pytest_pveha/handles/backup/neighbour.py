@@ -11,6 +11,7 @@ from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles import programs
 from pytest_pveha.handles.backup.closed_network import ClosedBridges, links
+from pytest_pveha.handles.json_reply import JsonObject
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.waiting_program import WaitingProgram
 
@@ -47,7 +48,12 @@ class Heard:
 
 
 def start(
-    node: Node, network: ClosedBridges, leases: Mapping[str, str], hosts: Iterable[str], deadline: Deadline
+    node: Node,
+    network: ClosedBridges,
+    leases: Mapping[str, str],
+    hosts: Iterable[str],
+    deadline: Deadline,
+    node_links: Mapping[str, JsonObject] | None = None,
 ) -> None:
     """Start the program. It ends by itself when the bridges are gone.
 
@@ -57,10 +63,11 @@ def start(
     Args:
         leases: the node's name for each of the copy's NICs → its original's IPv4 address, or empty if that is unknown.
         hosts: the names or addresses at which the original is probed.
+        node_links: if you have just read them.
     """
     known = {port: address for port, address in leases.items() if address}
     addresses = sorted(set(filter(_is_ipv4, [*hosts, *known.values()])))
-    bridges, nearby = sorted(network.names.values()), sorted(_own_networks(node))
+    bridges, nearby = sorted(network.names.values()), sorted(_own_networks(node_links or links(node)))
     (copy,) = network.copies
     job = {"copy": copy, "nics": list(leases), "addresses": addresses, "leases": known, "nearby": nearby}
     PROGRAM.start(node, deadline, bridges=bridges, **job)
@@ -95,9 +102,9 @@ def heard(
         raise ProtocolError(f"{reply.where} printed no report") from None
 
 
-def _own_networks(node: Node) -> Iterator[str]:
+def _own_networks(node_links: Mapping[str, JsonObject]) -> Iterator[str]:
     """Yield the node's IPv4 addresses with their prefixes. Guests often live in one of these networks."""
-    for link in links(node).values():
+    for link in node_links.values():
         for row in link.values.get("addr_info") or ():
             if row.get("family") == "inet" and row.get("scope") != "host":
                 yield f"{row['local']}/{row['prefixlen']}"
