@@ -1,81 +1,144 @@
-"""A network namespace that plays a node for the programs in closed networks, with files and guest tools of its own."""
+#!/usr/bin/python3
+"""``systemd-run``, ``systemctl``, ``journalctl`` and ``logger`` for the laboratory's nodes, which have no systemd.
+
+Played is what a run needs of them: a timer that runs a script once, in memory or as a unit file, and the journal, which
+is corosync's own log in journalctl's form, with what ``logger`` wrote. Words and statuses are those of systemd 252. A
+node that loses its power loses its timers in memory; ``boot`` starts those of unit files anew, as systemd would.
+"""
 
 from __future__ import annotations
 
-import secrets
+import contextlib
+import fnmatch
+import os
+import re
+import signal
+import socket
 import subprocess
 import sys
-from contextlib import ExitStack
+import time
+from datetime import datetime
 from pathlib import Path
 
-from clusters import CLOCK
-from lab import AMPLE, tool
-
-from pytest_pveha.handles.backup import closed_network
-from tests.support.fake_site import fake_node, printed
-
-NODE = "192.0.2.1"
-MOUNTS = """
-set -e
-mount --bind "$0/etc" /etc
-mount --bind "$0/cgroup" /sys/fs/cgroup
-mount --bind "$0/meminfo" /proc/meminfo
-PATH="$0/bin:$PATH" exec sh -c "$1"
-"""
-"""``ip netns exec`` gives each command mounts of its own, so these hide the machine's files only from that command."""
-GUEST_TOOL = """#!/bin/sh
-echo "${0##*/} $*" >>"${0%/bin/*}/stopped"
-ip link del "veth$2i0"
-"""
+STATE = Path("/run/played-timers")
+UNITS = Path("/etc/systemd/system")
+WANTS = UNITS / "timers.target.wants"
+LOG = Path("/var/log/corosync/corosync.log")
+LOGGED = Path("/var/log/played-logger.log")
+_LINE = re.compile(r"(\w{3} \d\d \d\d:\d\d:\d\d\.\d{3}) \[(\d+)\] (\S+) corosync \w+ +(.*)")
 
 
-class PlayedNode:
-    """A node with a production bridge, and another machine on that."""
+def begin(tag: str, seconds: float, script: str) -> None:
+    """That timer counts from now on."""
+    STATE.mkdir(exist_ok=True)
+    words = [sys.executable, __file__, "--wait", tag, str(seconds), script]
+    void = subprocess.DEVNULL
+    started = subprocess.Popen(words, stdin=void, stdout=void, stderr=void, start_new_session=True)
+    (STATE / tag).write_text(str(started.pid))
 
-    def __init__(self, stack: ExitStack, folder: Path) -> None:
-        self._stack, self.folder = stack, folder
-        for name in ("etc/pve/local/qemu-server", "etc/pve/local/lxc", "cgroup", "bin"):
-            (folder / name).mkdir(parents=True)
-        for name in ("qm", "pct"):
-            (folder / "bin" / name).write_text(GUEST_TOOL)
-            (folder / "bin" / name).chmod(0o755)
-        (folder / "meminfo").touch()
-        self.set_available(60 * 1024)
-        self.space, self.other = self.namespace(), self.namespace()
-        self.node = fake_node("pve1", ssh=self._ssh)
-        self.ip(self.space, f"link add name vmbr0 up type bridge; addr add {NODE}/24 dev vmbr0")
-        self.ip(self.space, f"link add name eno1 up master vmbr0 type veth peer name eth0 netns {self.other}")
-        tool("sysctl", "-w", "net.ipv4.ip_forward=1", within=self.space)
-        self.ip(self.other, "link set eth0 up; addr add 192.0.2.53/24 dev eth0")
 
-    def namespace(self) -> str:
-        space = f"br-test-{secrets.token_hex(4)}"
-        tool("ip", "netns", "add", space)
-        self._stack.callback(tool, "ip", "netns", "delete", space)
-        return space
+def wait(tag: str, seconds: float, script: str) -> None:
+    """The script runs when the time has come; then the timer is gone."""
+    time.sleep(seconds)
+    subprocess.run(["/bin/sh", script], check=False)
+    (STATE / tag).unlink(missing_ok=True)
 
-    def add_bridge(self, name: str) -> None:
-        closed_network.create(self.node, name, 1500, CLOCK.deadline(AMPLE), vlan_aware=False, forwards=False)
-        self._stack.callback(tool, *closed_network.removal(name), within=self.space, check=False)
 
-    def set_available(self, mebibytes: int) -> None:
-        """Overwrite the file in place, because it is mounted, and never leave it empty."""
-        with (self.folder / "meminfo").open("r+") as file:
-            file.write(f"MemTotal:       {64 << 20:9} kB\nMemAvailable:   {mebibytes << 10:9} kB\n")
+def end(tag: str) -> None:
+    """That timer does not count any more."""
+    with contextlib.suppress(OSError, ValueError):
+        os.killpg(int((STATE / tag).read_text()), signal.SIGKILL)
+    (STATE / tag).unlink(missing_ok=True)
 
-    def spawn(self, space: str, *words: str) -> subprocess.Popen[str]:
-        process = subprocess.Popen(["ip", "netns", "exec", space, *words], stdout=subprocess.PIPE, text=True)
-        self._stack.enter_context(process)
-        self._stack.callback(process.kill)
-        return process
 
-    def _ssh(self, command: str, input: bytes | None = None) -> object:
-        line = command.replace("python3", sys.executable, 1)
-        words = ["ip", "netns", "exec", self.space, "sh", "-c", MOUNTS, str(self.folder), line]
-        done = subprocess.run(words, input=input or b"", capture_output=True, timeout=AMPLE, check=False)
-        return printed(done.stdout.decode(), done.returncode, done.stderr.decode())
+def from_file(tag: str) -> None:
+    """The timer of that unit file counts from now on."""
+    seconds = re.search(r"OnActiveSec=(\d+)", (UNITS / f"{tag}.timer").read_text())
+    script = re.search(r"ExecStart=/bin/sh (\S+)", (UNITS / f"{tag}.service").read_text())
+    assert seconds
+    assert script
+    begin(tag, float(seconds[1]), script[1])
 
-    @staticmethod
-    def ip(space: str, commands: str) -> None:
-        for command in commands.split("; "):
-            tool("ip", "-n", space, *command.split())
+
+def boot() -> int:
+    """The timers that are wanted at boot count."""
+    for link in WANTS.glob("pveha-*.timer") if WANTS.is_dir() else ():
+        from_file(link.name.removesuffix(".timer"))
+    return 0
+
+
+def systemd_run(words: list[str]) -> int:
+    given = dict(word[2:].split("=", 1) for word in words if word.startswith("--") and "=" in word)
+    begin(given["unit"], float(given["on-active"]), words[-1])
+    return 0
+
+
+def systemctl(words: list[str]) -> int:
+    verb, *rest = [word for word in words if not word.startswith("-")]
+    timers = sorted(each.name for each in STATE.iterdir()) if STATE.is_dir() else []
+    if verb == "is-active":
+        there = rest[0].removesuffix(".timer") in timers
+        print("active" if there else "inactive")
+        return 0 if there else 3
+    if verb == "list-units":
+        for tag in timers:
+            if fnmatch.fnmatch(f"{tag}.timer", rest[0]):
+                print(f"{tag}.timer loaded active waiting {tag}")
+        return 0
+    if verb == "stop":
+        for name in rest:
+            end(name.rpartition(".")[0])
+        return 0
+    if verb == "enable":
+        WANTS.mkdir(parents=True, exist_ok=True)
+        (WANTS / rest[0]).symlink_to(UNITS / rest[0])
+        from_file(rest[0].removesuffix(".timer"))
+        return 0
+    return 0 if verb in ("daemon-reload", "reset-failed") else 1
+
+
+def logger(words: list[str]) -> int:
+    with LOGGED.open("a") as file:
+        file.write(f"{time.time():.6f} {socket.gethostname()} {words[words.index('-t') + 1]}: {words[-1]}\n")
+        os.fsync(file.fileno())
+    return 0
+
+
+def journalctl(words: list[str]) -> int:
+    if "-u" in words or "--sync" in words:  # no unit of Proxmox is here, and logger syncs
+        return 0
+    since = 0.0
+    for at, word in enumerate(words):
+        if word == "--since":
+            since = float(words[at + 1].removeprefix("@"))
+        elif word == "--cursor":
+            since = float(words[at + 1])
+        elif match := re.fullmatch(r"--since=-(\d+)s", word):
+            since = time.time() - float(match[1])
+    found = LOGGED.read_text().splitlines() if LOGGED.exists() else []
+    for match in map(_LINE.fullmatch, LOG.read_text(errors="replace").split("\n") if "-t" not in words else ()):
+        if match is None:
+            continue
+        moment = datetime.strptime(f"{time.localtime().tm_year} {match[1]}", "%Y %b %d %H:%M:%S.%f").astimezone()
+        found.append(f"{moment.timestamp():.6f} {match[3]} corosync[{match[2]}]:   {match[4]}")
+    found = sorted((line for line in found if float(line.split()[0]) >= since), key=lambda line: float(line.split()[0]))
+    shown = found[-int(words[words.index("-n") + 1]) :] if "-n" in words else found
+    print("\n".join(shown))
+    if "--show-cursor" in words and shown:
+        print(f"-- cursor: {shown[-1].split()[0]}")
+    return 0
+
+
+def main(name: str, words: list[str]) -> int:
+    """What that command would have done."""
+    if words[:1] == ["--wait"]:
+        wait(words[1], float(words[2]), words[3])
+        return 0
+    if words[:1] == ["--boot"]:
+        return boot()
+    tools = {"systemd-run": systemd_run, "systemctl": systemctl, "journalctl": journalctl, "logger": logger}
+    return tools[name](words)
+
+
+if __name__ == "__main__":
+    sys.exit(main(Path(sys.argv[0]).name, sys.argv[1:]))

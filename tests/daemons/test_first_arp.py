@@ -6,9 +6,9 @@ import sys
 from typing import Any
 
 import pytest
+from bridge_node import NODE
 from clusters import CLOCK, eventually
 from lab import AMPLE, needs, tool
-from played_node import NODE
 from test_neighbour import PORT, Played, played  # noqa: F401 (a fixture)
 
 from pytest_pveha.errors import ProtocolError

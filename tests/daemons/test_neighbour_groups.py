@@ -10,9 +10,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+from bridge_node import NODE, PlayedNode
 from clusters import CLOCK, eventually
 from lab import AMPLE, needs, tool
-from played_node import NODE, PlayedNode
 
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.backup import neighbour

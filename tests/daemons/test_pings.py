@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
+from bridge_node import NODE
 from clusters import CLOCK, eventually
 from lab import AMPLE, tool
-from played_node import NODE
 from test_neighbour import Played, played  # noqa: F401 (a fixture)
 
 from pytest_pveha.handles.network.pings import Ping, answered
