@@ -10,9 +10,9 @@ from pytest_pveha.acceptance.boots import timed_in
 from pytest_pveha.acceptance.counting.expiry import is_loss
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.node_turns import node_turns
+from pytest_pveha.acceptance.proving.guests import guests_of
 from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.proving_runs import AdvisedStatus, with_proving_runs
-from pytest_pveha.acceptance.proving.guests import guests_of
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.acceptance.whose_turn import due_tests
 from pytest_pveha.inventory.power import controls, means_of
