@@ -194,7 +194,7 @@ def room_despite_a_loss(memory: Mapping[str, tuple[int, int]]) -> int:
 
 
 def room_on_each_node(memory: Mapping[str, tuple[int, int]]) -> int:
-    """Return the bytes that new guests of any size may use on each node. HA may put all that fail on the same one."""
+    """Return the memory that guests may use on each node, even if HA moves all of a failed node's to one survivor."""
     return min(free_memory(memory).values(), default=0) // 2
 
 

@@ -163,8 +163,9 @@ class _Group:
         self._needs.settle()
 
     def _try_again_to_join(self) -> None:
-        for member in [member for member in self._members.values() if member.has_no_room]:
-            del self._members[member.sid]
+        without_room = [sid for sid, member in self._members.items() if member.has_no_room]
+        for sid in without_room:
+            del self._members[sid]
 
     def _all_but(self, members: Sequence[Member]) -> list[Member]:
         """Return the running copies that these don't reach."""

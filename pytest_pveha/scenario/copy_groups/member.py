@@ -136,7 +136,7 @@ class Member(OneCopy):
         self._first_ports_at = self.first_wait_ended if self.ports else 0
 
     def compare_after_its_hold(self) -> Steps[None]:
-        """Look at a copy that has come up once more. A service may end only when its own timeout is over."""
+        """Compare the copy's services again after its hold, because one may fail only when its connection times out."""
         watch, held = self.watch, (self._clock.now().mono - self.started_at) / SECOND
         assert watch is not None
         hold = self._clock.deadline(max(0.0, self._hold - held))

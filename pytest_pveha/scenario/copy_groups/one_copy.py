@@ -1,4 +1,4 @@
-"""Restores one guest as a copy, starts it and removes it, for an acceptance's groups and for a standby's drill."""
+"""Restores, starts and removes the copy of one guest. Groups and drills both use these steps."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class OneCopy:
         self.is_there = True
 
     def share(self, network: ClosedBridges | None) -> None:
-        """Let it join these bridges, on which other copies run too."""
+        """Put the copy on the closed bridges that it shares with other copies."""
         self._copy = replace(self.copy, network=network)
 
     def end_restore(self, waiting: Waiting) -> Steps[None]:
@@ -64,7 +64,7 @@ class OneCopy:
         copies.keep_apart(self._observer, self.copy)
 
     def start(self, waiting: Waiting) -> Steps[Met]:
-        """Start the isolated copy, and return when its process appeared."""
+        """Start the isolated copy, wait for its process, and return the time at which that appeared."""
         task = self._run.site.copies.start(self.copy.sid, self.copy.node, self._clock.deadline(READ))
         return (yield from waiting(copies.started(self.copy, task)))
 
