@@ -139,7 +139,7 @@ def _outage_row(outage: Outage, names: Mapping[str, str]) -> dict[str, str]:
         "guest": words.named(outage.guest, names),
         "began": words.moment(outage.began),
         "lasted": lasted(outage),
-        "cause": outage.cause,
+        "cause": "emptying a node" if outage.cause == "evacuation" else outage.cause,
         "test": naming.with_target(outage.test),
         "seen": _SEEN_BY.get(outage.observed, outage.observed),
     }

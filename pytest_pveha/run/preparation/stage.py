@@ -58,6 +58,9 @@ WHILE_WAITING = 60.0
 FURTHER_ROUNDS = 3
 """How often an evacuation goes on for guests that others have started on its node meanwhile."""
 
+_DOING = {"evacuation": "emptying", "return": "bringing guests home to", "start": "starting the guests of"}
+"""A step's stored name → what people read before its node."""
+
 
 class Stage:
     """Keeps production off the node under test, one node at a time. ``staging/moves/`` carries the moves out."""
@@ -471,7 +474,7 @@ class Stage:
         """Measure the evacuation's guests during the block, and record the block as a test named ``kind[node]``."""
         step_id = self.steps.unique_id(f"{kind}[{evacuation.node}]")
         self._late_harm.begin_step(step_id, evacuation.moves)
-        description = f"{kind} of the production guests of {evacuation.node}: {', '.join(evacuation.guests)}"
+        description = f"{_DOING[kind]} {evacuation.node}: {', '.join(evacuation.guests)}"
         opening = TestOpen(step_id, title, {}, self.return_seconds, moves=True)
         with self.steps.announced(description), self.steps.recorded_as_test(opening):
             before = take_with_retries(self._observer)

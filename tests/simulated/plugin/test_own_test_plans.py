@@ -147,7 +147,7 @@ def ran(tests, site=ON_EACH_NODE):
 @pytest.mark.parametrize(("unit", "is_emptied"), [("corosync", True), ("pve-cluster", True), ("pve-ha-lrm", False)])
 def test_production_leaves_a_node_only_for_the_restart_of_a_vital_unit(unit, is_emptied):
     code, output = ran(RESTART.format(unit=repr(unit), asked="corosync"))
-    assert (code, "evacuation of the production guests" in output) == (0, is_emptied), output
+    assert (code, "emptying pve" in output) == (0, is_emptied), output
 
 
 def test_a_restart_that_the_plan_cannot_read_blames_no_migration():
