@@ -252,6 +252,14 @@ NEEDS_GUEST_WITHOUT_HA: Final = GapCode(
     "It needs {needs:listed}, which HA doesn't restart.",
     "Make sure that {needs:listed} can run on another node, and run {details}.",
 )
+MAY_NEED_GUEST_WITHOUT_HA: Final = GapCode(
+    "may-need-guest-without-ha",
+    _UNPROVABLE,
+    "Its copy asked for {needs:listed}, which HA doesn't restart. Without a guest agent, we can't tell whether one of "
+    "its services needs that.",
+    "Make sure that {needs:listed} can run on another node, and run {details}. Or install the guest agent, and back it "
+    "up again.",
+)
 NEED_DID_NOT_JOIN: Final = GapCode(
     "need-did-not-join",
     _UNPROVABLE,
@@ -331,7 +339,9 @@ MORE_GUESTS: Final = _lacking(
 COPY_EXPIRED: Final = _lacking(
     Lack.COPY, "copy-expired", "What its restored copy has shown no longer counts. {details}"
 )
-NEED_CHANGED: Final = _lacking(Lack.COPY, "need-changed", "It needs {needs:listed}, which is new under HA.")
+NEED_CHANGED: Final = _lacking(
+    Lack.COPY, "need-changed", "It needs {needs:listed}, which has changed since its copy ran."
+)
 WAIT_UNTRIED: Final = _lacking(Lack.COPY, "wait-untried", "Its copy waited for other guests only within a shorter RTO.")
 SETBACK_SINCE_BOOT: Final = _lacking(
     Lack.BOOT, "setback-since-boot", "{details} Read its start tasks, and remove the cause before you test it again."

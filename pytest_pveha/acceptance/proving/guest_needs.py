@@ -20,6 +20,7 @@ SEEN_IN_A_COPY: Final = (
     gaps.COPY_LACKS_SERVICES,
     gaps.NOT_ENABLED,
     gaps.NEEDS_GUEST_WITHOUT_HA,
+    gaps.MAY_NEED_GUEST_WITHOUT_HA,
     gaps.NEED_DID_NOT_JOIN,
     gaps.NEEDS_MACHINE,
     gaps.GIVES_UP,
@@ -47,6 +48,8 @@ def lacks_something(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
     if needs.is_declared and boot.by != Timed.RESTART:
         return gaps.RESTART_UNTIMED(needs=list(needs.machines))
     if needs.machines and not needs.is_declared:
+        if gap := _lacks_a_working_guest(site, guest):
+            return gap
         addresses = ", ".join(f'"{address}"' if ":" in address else address for address in needs.machines)
         line = f'`"{guest.sid}": {{needs: [{addresses}]}}`'
         return gaps.NEEDS_MACHINE(line, missing=missing, needs=list(needs.machines))
@@ -57,12 +60,29 @@ def _lacks_a_guest(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
     needs, copied_in = guest.needs, site.copied_in(guest.sid)
     if without_ha := [sid for sid in (*needs.guests, *needs.absent_guests) if not site.is_under_ha(sid)]:
         commands = " and ".join(f"`ha-manager add {sid}`" for sid in without_ha)
-        return gaps.NEEDS_GUEST_WITHOUT_HA(commands, needs=without_ha)
+        is_sure = guest.lacked or not set(without_ha).isdisjoint(needs.guests)
+        return (gaps.NEEDS_GUEST_WITHOUT_HA if is_sure else gaps.MAY_NEED_GUEST_WITHOUT_HA)(commands, needs=without_ha)
     if copied_in and (changed := site.new_needs_since(guest.sid, copied_in)):
         return gaps.NEED_CHANGED(needs=changed)
     if needs.absent_guests and not needs.machines:  # otherwise no copy of them would suffice
         return gaps.NEED_DID_NOT_JOIN(needs=list(needs.absent_guests))
     return None
+
+
+def _lacks_a_working_guest(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
+    """Return the gap if the copy of a needed guest didn't work. The other addresses may then be harmless."""
+    if broken := [sid for sid, other in guest.needed.items() if _is_broken(other)]:
+        return gaps.NEED_UNPROVEN(needs=broken)
+    copied_in = site.copied_in(guest.sid)
+    then = copied_in.forecasts if copied_in else {}
+    repaired = [sid for sid in guest.needed if sid in then and _is_broken(then[sid])]
+    return gaps.NEED_CHANGED(needs=repaired) if repaired else None
+
+
+def _is_broken(guest: GuestRecovery) -> bool:
+    """Return whether its copy lacked a service that no machine outside the cluster explains."""
+    is_not_enabled = guest.boot is not None and bool(guest.boot.not_enabled)
+    return is_not_enabled or bool(guest.lacked and not guest.needs.machines)
 
 
 def starts_too_early(site: Evidence, guest: GuestRecovery) -> ProofGap | None:

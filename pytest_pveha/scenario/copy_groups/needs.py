@@ -4,7 +4,7 @@ A lucky order of starts would hide both. So no copy reaches another at first, an
 that lacks a service gets only the guests that it has asked for, and only after its hold. It may then ask for more.
 
 We don't know the ports of a VM without an agent. It gets the guests that it has asked for, and then a restart. It has
-needed them if that opens a further port.
+needed them if that opens a further port. If it can't get one of them, we can't tell whether it needs that.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ class Needs:
         return found
 
     def awaits_room(self, member: Member) -> bool:
-        """Return whether the copy lacks a service, and it or one of its peers has asked for a guest that didn't fit."""
+        """Return whether the copy may lack a service, and it or a peer has asked for a guest that didn't fit."""
         asked_for = self._asked_in_vain(member)
         return any(other.has_no_room for other in self._members.values() if other.sid in asked_for)
 
@@ -97,13 +97,13 @@ class Needs:
         self._stories.pop(sid, None)
 
     def hold_those_that_ask(self, members: Iterable[Member]) -> None:
-        """Hold the copies that have come up, but have asked for another guest. They may lose a service later."""
+        """Hold the copies that have come up, but have asked for another guest. They may lack a service later."""
         held = []
         for member in members:
             if member.is_there and member.watch is not None and not member.lacks_a_service:
                 asked = {sid for address in self._asked(member) for sid in self._having(address, member)}
                 self._story(member).also_asked = asked
-                if asked and member.watch.answer.verdict == "yes" and not member.has_unknown_ports:
+                if asked and member.watch.answer.verdict == "yes":
                     held.append(member)
         self._take(member.by_itself(member.compare_after_its_hold()) for member in held)
 
@@ -123,17 +123,16 @@ class Needs:
     def result(self, member: Member, copies: int) -> GroupBoot:
         """Return what the copy has shown, among so many that were started at once."""
         story = self._story(member)
-        has_needed = bool(story.peers)
+        needs, unmet = set(story.peers.values()), self._asked_in_vain(member)
+        has_needed = bool(needs)
         if member.has_unknown_ports:  # a peer that doesn't work can't show that it isn't needed
             has_needed = story.has_opened_more or any(peer.lacks_a_service for peer in self.with_peers([member]))
-        if not (has_needed or member.lacks_a_service):
+        if not (has_needed or unmet or member.lacks_a_service):
             return GroupBoot(copies, also_asked=sorted(story.also_asked))
-        needs, unmet = set(story.peers.values()), set[str]()
         for address, request in self._asked(member).items():
             if address in story.peers:
                 for router in self._having(request.via, member):
                     (needs if router in self._observer.site.guests.sids else unmet).add(router)
-        unmet.update(self._asked_in_vain(member))
         resumes = story.resumes
         if len(story.holds) > 1:  # we haven't seen how long it works between two needs
             resumes += member.after_first_response
@@ -219,12 +218,19 @@ class Needs:
     # --- who asks for whom
 
     def _asked_in_vain(self, member: Member) -> set[str]:
-        """Return the guests and addresses without which the copy, or a peer that it waits for, lacks a service."""
+        """Return the guests and addresses without which the copy, or a peer that it waits for, may lack a service.
+
+        Most systems ask for something outside the cluster, so such an address counts only if a service is missing.
+        """
         unmet: set[str] = set()
-        if member.lacks_a_service:
-            for asker in [peer for peer in self.with_peers([member]) if peer.lacks_a_service]:
-                for address in self._asked(asker).keys() - self._story(asker).peers.keys():
-                    unmet.update(self._having(address, asker) or [address])
+        if not _may_be_incomplete(member):
+            return unmet
+        for asker in filter(_may_be_incomplete, self.with_peers([member])):
+            for address in self._asked(asker).keys() - self._story(asker).peers.keys():
+                if guests := self._having(address, asker):
+                    unmet.update(guests)
+                elif member.lacks_a_service and asker.lacks_a_service:
+                    unmet.add(address)
         return unmet
 
     def _story(self, member: Member) -> _Story:
@@ -282,3 +288,7 @@ class Needs:
 
     def _copy_ids(self) -> set[str]:
         return {member.copy.sid for member in self._members.values() if member.is_there}
+
+
+def _may_be_incomplete(member: Member) -> bool:
+    return member.lacks_a_service or member.has_unknown_ports

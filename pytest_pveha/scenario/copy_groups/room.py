@@ -18,7 +18,8 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.passes import one_pass
 
-_GIB: Final = 2**30
+_STEP: Final = 512 * 2**20
+"""A smaller memory is a multiple of these bytes."""
 
 
 class Room:
@@ -41,7 +42,7 @@ class Room:
     def shrunk(self, choice: Choice) -> Choice:
         """Return the choice with half of the memory that is left, if it needs more than is left. Others may follow."""
         left = self._memory - sum(copy.memory for copy in self._reserved.values())
-        size = int(left / 2 // _GIB) * _GIB
+        size = int(left / 2 // _STEP) * _STEP
         return replace(choice, less_memory=size) if size > 0 and choice.memory > left else choice
 
     def reserve(self, choice: Choice) -> None:

@@ -9,6 +9,7 @@ import hashlib
 import re
 import uuid
 from collections.abc import Collection, Mapping
+from dataclasses import replace
 from functools import cache
 from typing import TYPE_CHECKING
 
@@ -52,6 +53,8 @@ def rewrite(world: Core, guest: Guest, changes: Mapping[str, str], delete: Colle
         raise Refused(f"{'VM' if guest.kind == 'vm' else 'CT'} is locked ({lock})")
     guest.config = {key: value for key, value in config.items() if key not in set(delete)} | dict(changes)
     is_copy = guest.created or bool(guest.content)
+    if is_copy and "memory" in changes and not guest.processes:
+        guest.spec = replace(guest.spec, memory_bytes=int(changes["memory"]) << 20)
     for key in () if is_copy else (*delete, *changes):
         world.witness.setting(f"{key} in the configuration of {guest.sid}", config.get(key), guest.config.get(key))
     identities.written(world, guest)

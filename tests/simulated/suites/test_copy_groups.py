@@ -173,7 +173,7 @@ def test_needed_guests_that_dont_fit_together_join_in_turns():
 
 @pytest.mark.slow
 def test_a_needed_guest_that_fits_nowhere_joins_with_less_memory():
-    database = guest("vm:102", "pve2", memory="60 GiB", memory_used="1 GiB")
+    database = guest("vm:102", "pve2", memory="80 GiB", memory_used="1 GiB")
     words = ("-k", "test_restored_beside and 101", RESTORES[-1])
     outcome = restored(guest("vm:101", needs="vm:102"), database, words=words)
     group = groups(outcome)["vm:101"]
@@ -207,6 +207,19 @@ def test_a_vm_without_an_agent_needs_a_guest_only_if_that_opens_a_further_port()
     assert found["vm:105"] == (["vm:106"], None)  # that one never works, so we can't tell
     assert groups(outcome)["vm:103"]["also_asked"] == ["vm:104"]
     assert boots(outcome)["vm:103"]["high"] < 30
+
+
+@pytest.mark.slow
+def test_we_cant_tell_whether_a_vm_without_an_agent_needs_a_guest_outside_ha():
+    outcome = restored(
+        guest("vm:101", needs="vm:104", agent=False),
+        guest("vm:102", needs="vm:101"),
+        guest("vm:103", also_asks=["203.0.113.80"], agent=False),
+        guest("vm:104", ha=False),
+        within="4 min",
+    )
+    unmet = {sid: group.get("unmet") for sid, group in groups(outcome).items()}
+    assert unmet == {"vm:101": ["vm:104"], "vm:102": ["vm:104"], "vm:103": None}, outcome.output
 
 
 @pytest.mark.slow

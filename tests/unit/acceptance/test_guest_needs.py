@@ -144,6 +144,23 @@ def test_a_restore_is_due_once_the_needed_guest_is_under_ha(lab: Lab, copied: Co
     assert [job_restores_web(lab, guests=guests) for guests in (today(), today(0, OTHER))] == [False, True]
 
 
+def test_a_vm_whose_services_we_cant_see_is_unproven_if_it_asks_for_a_guest_outside_ha(
+    lab: Lab, copied: Copied
+) -> None:
+    copied(replace(copy(unmet=[OTHER]), services=Services([22]), lacked_alone=None))
+    assert web(lab).has_gap(gaps.MAY_NEED_GUEST_WITHOUT_HA)
+    assert "`ha-manager add vm:103`" in web(lab).remedy
+    assert job_restores_web(lab, guests=today(0, OTHER))
+
+
+def test_no_machine_is_blamed_while_the_copy_of_a_needed_guest_doesnt_work(lab: Lab, copied: Copied) -> None:
+    web_lacks = lacking(needs=[DB], unmet=[NAS])
+    copied(web_lacks, {"boot": replace(lacking(), not_enabled=["db.service"]).to_json()})
+    assert web(lab).has_gap(gaps.NEED_UNPROVEN)
+    turns(lab, **answers(db={"boot": copy().to_json()}, web={"boot": web_lacks.to_json()}))
+    assert (web(lab).has_gap(gaps.NEED_CHANGED), job_restores_web(lab)) == (True, True)
+
+
 def test_a_job_tries_again_with_a_new_consent_if_a_need_could_not_join(lab: Lab, copied: Copied) -> None:
     copied(lacking(unmet=[DB]))
     assert (web(lab).has_gap(gaps.NEED_DID_NOT_JOIN), job_restores_web(lab)) == (True, False)

@@ -108,14 +108,27 @@ def _under_ha(world: World) -> list[Guest]:
 
 
 def cut_each_node(world: World) -> dict[str, Return]:
-    """Return what becomes of each running HA guest when a fork cuts its node's power."""
+    """Return what becomes of each running HA guest when a fork cuts its node's power, while that is CRM master."""
     returns: dict[str, Return] = {}
     for node in sorted({guest.config_node for guest in _under_ha(world)}):
         returns |= in_fork(world, _cut, node, in_fork(world, has_room_without, node))
     return returns
 
 
+def _make_master(world: World, master: str) -> None:
+    """Any node may be CRM master when it fails, and that takes longest."""
+    others = [node for node in world.nodes.values() if node.name != master]
+    for node in others:
+        world.systemd.stop(node, "pve-ha-crm.service")
+    wait(world, 40)
+    for node in others:
+        world.systemd.start(node, "pve-ha-crm.service")
+    wait(world, 20)
+    assert world.nodes[master].crm.state == "master"
+
+
 def _cut(world: World, node: str, has_memory: bool) -> dict[str, Return]:
+    _make_master(world, node)
     away = [guest for guest in _under_ha(world) if node in guest.processes]
     returns = {guest.sid: Return(inf, inf, has_memory, bool(needs_of(guest))) for guest in away}
     world.mains(node, False)
