@@ -132,7 +132,7 @@ def activate(config: pytest.Config, path: Path | None) -> None:
         config.pluginmanager.register(FirstGuesses(), "pveha-first-guesses")
     progress = Progress(config)
     selected = SelectedTests(config, pinned, progress)
-    interruptions = Interruptions(config)
+    interruptions = Interruptions(config, progress)
     prompt = Prompt(lambda text: progress.prose(text, "yellow", "bold"), input_line=progress)
     outcomes = Outcomes(config, progress, selected, interruptions, prompt)
     entries = VerdictEntries(config, progress)

@@ -112,7 +112,7 @@ def conclude(
     parts += [*last_screen.answer(summary), Part(Need.ALWAYS, [last_screen.verdict(summary, summary)])]
     screen = last_screen.whole(parts) if progress.verbose else last_screen.fitted(parts)
     tell_notes(progress, stored, estimate, screen.left_out)
-    progress.section("proven and not proven")
+    progress.section("results")
     progress.show(screen.shown)
 
 
@@ -304,7 +304,7 @@ def conclude_incomplete(
     """
     dirty = run.dirty or (verdict is not None and verdict.verdict == "dirty")
     progress.line("")  # pytest may not have printed its own summary
-    progress.section("no verdict" if verdict is None else "proven and not proven")
+    progress.section("no verdict" if verdict is None else "results")
     if verdict is not None:
         names = {guest.id: guest.name for guest in run.declared.model.guests if guest.name}
         for line in terminal.summary_lines(StoredRun.read(verdict.to_json(), {"guests": names, "next": []})):

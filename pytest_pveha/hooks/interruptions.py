@@ -18,6 +18,7 @@ import pytest
 
 from pytest_pveha.errors import Interrupted, WaitTimeout
 from pytest_pveha.hooks.closed_output import NO_ROOM, Outlet
+from pytest_pveha.hooks.progress import ERASE_BELOW, Progress
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection.suite_test import suite_test
@@ -26,8 +27,9 @@ from pytest_pveha.run.selection.suite_test import suite_test
 class Interruptions:
     """Ends waits of the open run, and says so on standard error."""
 
-    def __init__(self, config: pytest.Config) -> None:
+    def __init__(self, config: pytest.Config, progress: Progress) -> None:
         self._config = config
+        self._progress = progress
         self.stop = ""
         """Why the run is to end: a signal's name, or that nobody reads its output; empty while it may go on."""
         self.sealing = False
@@ -75,8 +77,9 @@ class Interruptions:
         del frame
         name = signal.Signals(number).name
         if self.sealing:
-            self._say(f"{name}: the evidence is being sealed. Please wait.")
+            self._say(f"{name}: the run is already ending. Please wait.")
             return
+        self._progress.is_stopping = True
         run = self._run
         if run is None or not self._in_test:
             raise KeyboardInterrupt(name)
@@ -100,7 +103,8 @@ class Interruptions:
     def _say(self, text: str) -> None:
         # the interrupted code may hold the lock of the stream, and there may be no terminal any more
         with contextlib.suppress(OSError):
-            os.write(self._stderr, f"\n{text}\n".encode())
+            erase = ERASE_BELOW if self._progress.has_live_lines and os.isatty(self._stderr) else ""
+            os.write(self._stderr, f"\n{erase}{text}\n".encode())
 
     # --- pytest-timeout ----------------------------------------------------------------------------------------
 

@@ -62,9 +62,8 @@ class Outages:
         self._read = 0
         """The number of journal lines that we have read."""
 
-    def now(self, run: Run) -> list[LiveOutage]:
-        """Update the outages from the new journal lines and the guests' responses. Return those of the present test."""
-        now = run.clock.now().mono
+    def now(self, run: Run, now: int) -> list[LiveOutage]:
+        """Update the outages from the journal and the probes, and return the present test's. ``now`` is mono ns."""
         if run.journal.test != self._test:
             self._test, self._outages, self._updated_at = run.journal.test, {}, now
             self._lines, self._last_good = [], {}
@@ -92,7 +91,7 @@ class Outages:
             if silent:
                 rto = self._objectives(run).rto.of(guest) if guest.sid in run.site.guests.sids else None
                 since = self._last_good.get(guest.sid, self._updated_at)
-                self._outages[guest.sid] = LiveOutage(_label(run, guest.sid), rto, since, now)
+                self._outages[guest.sid] = LiveOutage(_label(run, guest), rto, since, now)
         elif silent:
             outage.until, outage.state = now, "down for"
         elif (back_at := responses.good_since(guest)) is not None:
@@ -124,7 +123,10 @@ def longest_outage(lines: Sequence[Line], sid: str) -> int | None:
     return max(lengths, default=None)
 
 
-def _label(run: Run, sid: str) -> str:
+def _label(run: Run, silent: Guest) -> str:
+    sid = silent.sid
+    if silent.test_guest:
+        return f"test guest {sid}"
     return next((f"{guest.name} ({sid})" for guest in run.declared.model.guests if guest.id == sid and guest.name), sid)
 
 

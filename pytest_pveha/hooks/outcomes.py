@@ -20,7 +20,7 @@ from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.logbook.kinds import PlanLine
 from pytest_pveha.passes import one_pass
 from pytest_pveha.results.report.junit import message, properties
-from pytest_pveha.results.report.results import of_test, word
+from pytest_pveha.results.report.results import for_a_test, of_test, word
 from pytest_pveha.results.report.values import read_test
 from pytest_pveha.run.announced_targets import target_nodes
 from pytest_pveha.run.current import OPEN_RUN
@@ -400,7 +400,7 @@ class Outcomes:
 
     def _end_campaign(self, run: Run, test: SuiteTest, verdict: JudgedTest | None) -> None:
         """End a campaign with the first test after which the site is dirty or was harmed."""
-        why = run.over or (verdict is not None and verdict.verdict == "dirty" and "the site is dirty")
+        why = run.over or (verdict is not None and verdict.verdict == "dirty" and "the cluster is dirty")
         if self._selected.campaign is not None and why:
             step = self._selected.steps.get(test.id, 0)
             test.item.session.shouldstop = f"the campaign ends at step {step}: {why}"
@@ -478,7 +478,7 @@ def _result(run: Run, test: SuiteTest, verdict: JudgedTest) -> EarlierResult:
 
 def _word(run: Run, result: EarlierResult) -> str:
     verdict = _verdict_of(run, result.test.id)
-    return word(result.verdict) if verdict is None else of_test(verdict).word
+    return for_a_test(word(result.verdict) if verdict is None else of_test(verdict).word)
 
 
 def _obey(decision: Decision) -> None:

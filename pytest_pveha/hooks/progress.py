@@ -1,7 +1,8 @@
-"""What the terminal shows while tests run: which test, what is broken, what the run waits for, and the time left.
+"""What the terminal shows while tests run: which test, what the run waits for, the time left, and a status line.
 
 A terminal keeps a line for each finished test, and shows the present one below them. A log gets plain lines: the test,
-what it breaks, and its result. Readiness tests that pass share one line. ``-v`` prints every step.
+each change of its faults or of production, and its result. Readiness tests that pass share one line. ``-v`` prints
+every step.
 """
 
 from __future__ import annotations
@@ -10,21 +11,24 @@ import contextlib
 import os
 import shutil
 import sys
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+import threading
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import pytest
 
-from pytest_pveha.clock import SECOND, LiveClock
+from pytest_pveha.clock import SECOND, LiveClock, Task
 from pytest_pveha.errors import printable
 from pytest_pveha.hooks import outages
 from pytest_pveha.hooks.closed_output import Outlet
+from pytest_pveha.hooks.status import RunStatus
+from pytest_pveha.hooks.time_left import TimeLeft
 from pytest_pveha.judge.one_test import causes_of
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.verdict import judge_one_test
 from pytest_pveha.logbook.journal import Line
-from pytest_pveha.logbook.kinds import AboutFault, FaultClose, FaultInject, FaultPlan, GateLine
+from pytest_pveha.logbook.kinds import GateLine
 from pytest_pveha.results.report import results
 from pytest_pveha.results.report.junit import PROPERTY, RESULT
 from pytest_pveha.results.report.plan import rejection_lines
@@ -33,6 +37,7 @@ from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.refusals import RUN_ENDED
 from pytest_pveha.terms.updates import STEPS
 from pytest_pveha.terms.verdicts import GATE, UNCOUNTED, WORST_FIRST
@@ -48,15 +53,26 @@ _WORD: Final = len(results.OPEN) + 2
 """The width of the column of results."""
 _MEASURE_PACE: Final = 60.0
 """Seconds of site time needed to estimate the time left, because a simulated clock runs faster than ours."""
-_TOO_NEAR: Final = 300.0
-"""Seconds of site time below which no time left is told. Production's return and the last checks can take that long,
-and the last test's estimate doesn't include them."""
+_GLANCE: Final = 5.0
+"""In a log: seconds of the site's time between two counts of production, which may have thousands of guests."""
 
-_ERASE_BELOW, _DOWN, _UP = "\x1b[J", "\x1bD", "\x1b[A"
+ERASE_BELOW, _DOWN, _UP = "\x1b[J", "\x1bD", "\x1b[A"
 _SAVE_CURSOR, _RESTORE_CURSOR = "\x1b7", "\x1b8"
 _NO_WRAP, _WRAP = "\x1b[?7l", "\x1b[?7h"
 
-_ERASE_LIVE_LINES: Final = f"\r{_ERASE_BELOW}"
+_ERASE_LIVE_LINES: Final = f"\r{ERASE_BELOW}"
+
+Row = tuple[str, str]
+"""A live line, and pytest's name for its style."""
+
+
+class _Wait(NamedTuple):
+    """What the run has last told, and when: in the site's seconds, and in ours."""
+
+    now: float
+    told_at: float
+    waiting_for: str
+    saw: str
 
 
 @contextlib.contextmanager
@@ -89,25 +105,35 @@ class Progress:
         self._number = 0
         """The N in ``test N of M``."""
         self._ended = False
-        self._seconds_ahead = 0.0
-        """Seconds that the tests after the present one will take."""
+        self.is_stopping = False
+        """Whether the run was told to end early. A signal handler may set it."""
+        self._now = 0.0
+        """The site's time when the run last told something."""
+        self._time_left = TimeLeft()
         self._begun_events: set[str] = set()
         """The events whose time is no longer ahead."""
-        self._start, self._expected = 0.0, 0.0
-        """When the present test began, and how long it should take, in the site's seconds."""
         self._first_test_at: tuple[float, float] | None = None
         """When the first test began, in the site's time and in ours."""
         self._waiting_for, self._printed_at = "", 0.0
         """The wait that was printed last, and when."""
-        self._broken = ""
-        """The active faults, as a log has last named them."""
+        self._status: RunStatus | None = None
+        self._activity, self._active_since = "", 0.0
+        """What the status line names, and since when, in the site's seconds."""
+        self._logged_faults, self._logged_down, self._counted_at = "", False, 0.0
+        """What a log has last said of the faults and of production, and when production was last counted for it."""
+        self._logged_steps: dict[str, bool] = {}
+        self._wait: _Wait | None = None
+        """What the live lines show; None unless they are about a test or the run's end."""
+        self._drawing = threading.RLock()
+        """Held while the live lines or their facts change, because the ticker draws them too."""
+        self._ticker: Task | None = None
+        self._is_closed = False
+        self._size = os.terminal_size((80, 24))
         self._next_count_at = 0.0
         """When a count is shown next."""
         self._title = ""
-        self.step = ""
-        """What the run does before or after the present test itself, such as a trial. It replaces the test's title."""
         self._outages = outages.Outages()
-        self._has_live_lines = False
+        self.has_live_lines = False
         """Whether the terminal ends with lines that change."""
         self._only_looks = False
         self._held_title = ""
@@ -132,7 +158,7 @@ class Progress:
 
     def expect(self, tests: Sequence[str], seconds: float) -> None:
         """Note the ids of the tests that will run, and how long all of them will take."""
-        self._tests, self._seconds_ahead = frozenset(tests), seconds
+        self._tests, self._time_left.ahead = frozenset(tests), seconds
 
     def await_gate(self, notes: Iterable[str]) -> None:
         """Hold these notes and the passed readiness tests back, so that a rejection by the gate is the first news."""
@@ -156,7 +182,7 @@ class Progress:
 
     def correct(self, seconds: float, present: float) -> None:
         """Replace the estimate: ``seconds`` for all tests, of which the current one takes ``present``."""
-        self._expected, self._seconds_ahead = present, max(0.0, seconds - present)
+        self._time_left.expected, self._time_left.ahead = present, max(0.0, seconds - present)
 
     def leave_out(self, test: str) -> None:
         """Stop counting a test, because it doesn't apply to the site."""
@@ -195,10 +221,8 @@ class Progress:
         self._present, self._title = test, title
         self._shown_verdict = self._headline = ""
         self._first_test_at = self._first_test_at or (now, self._real())
-        self._start, self._expected = now, expected
-        self._waiting_for = self._broken = ""
-        if event not in self._begun_events:
-            self._seconds_ahead = max(0.0, self._seconds_ahead - expected)
+        self._now, self._waiting_for = now, ""
+        self._time_left.begin(now, 0.0 if event in self._begun_events else expected, self._owed)
         if event is not None:
             self._begun_events.add(event)
         self._printed_at = now if self.verbose else self._real()
@@ -206,7 +230,7 @@ class Progress:
         if self.verbose:
             self.line(heading)
         elif self._can_redraw:
-            self._draw([(heading, "bold")])
+            self._show(_Wait(now, self._real(), "", ""))
         elif only_looks or self._awaits_gate:
             self._held_title = heading
         else:
@@ -235,30 +259,40 @@ class Progress:
         self._print_held()
         details = ", ".join(filter(None, [result.figure, "with a warning" if warned else ""]))
         details = ". ".join(filter(None, [details, result.note]))
+        word = results.for_a_test(result.word)
         if self._can_redraw:
-            text = f"{result.word:<{_WORD}}{result.name}{f': {details}' if details else ''}"
+            text = f"{word:<{_WORD}}{result.name}{f': {details}' if details else ''}"
             self.prose(text, colour(result.word), indent=_WORD)
             self._shown_verdict = verdict
         elif verdict == "accepted":  # in a log, ``_print_reason`` prints the other verdicts
-            self.line(f"  {result.word}: {details}" if details else f"  {result.word}")
+            self.line(f"  {word}: {details}" if details else f"  {word}")
 
     @property
     def _present_is_update(self) -> bool:
         """Whether the test only updates and reboots a node. The node gets its line after its proof."""
         return f"{STEPS}::" in self._present
 
-    def end(self) -> None:
-        """Note that the last test is over."""
+    @contextlib.contextmanager
+    def ending(self) -> Iterator[None]:
+        """Show the run's last steps during the block, which follows the last test. No live lines remain after it."""
         self._ended, self._title = True, ""
+        self._time_left.ahead = 0.0
+        self._time_left.begin(self._now, 0.0, self._owed)
         self._sum_up_checks()
         self._print_notes()
+        self.tell(self._now, "ending the run", "")
+        try:
+            yield
+        finally:
+            self.clear()
+            self._is_closed = True
 
     def _sum_up_checks(self) -> None:
         if not self._passed_checks:
             return
         tests = "1 readiness test" if self._passed_checks == 1 else f"{self._passed_checks} readiness tests"
         warned = f", {self._warned_checks} with a warning" if self._warned_checks else ""
-        self._held_notes.append(Styled(f"{results.PROVEN:<{_WORD}}{tests}{warned}", "green"))
+        self._held_notes.append(Styled(f"{results.PASSED:<{_WORD}}{tests}{warned}", "green"))
         self._passed_checks, self._warned_checks = 0, 0
         if not self._awaits_gate:
             self._print_notes()
@@ -273,32 +307,43 @@ class Progress:
         if title:
             self.line(title)
 
-    def tell(self, now: float, waiting_for: str, saw: str, broken: str = "") -> None:
-        """Show what the run waits for, what it last saw, and what is broken now.
+    def follow(self, status: RunStatus) -> None:
+        """Show this status from now on."""
+        self._status = status
+
+    def tell(self, now: float, waiting_for: str, saw: str) -> None:
+        """Show what the run waits for, what it last saw, and its status.
 
         An empty ``waiting_for`` makes it a message that people must read.
         """
-        if saw == waiting_for:
-            saw = ""
-        if broken:  # a test with an active fault applies to the site, whatever the plan has said
-            self._count_current_test()
         if not waiting_for:
             self.prose(f"  {saw}")
-        elif self._prompt:  # the question stays the last line, unless guests may be down meanwhile
-            if broken and self._can_redraw and not self.verbose:
-                self._show(now, "waiting for your answer", "", broken)
-        elif self.verbose:
-            self._print_verbose(now, waiting_for, saw)
-        elif self._can_redraw:
-            self._show(now, waiting_for, saw, broken)
-        else:
-            self._log(now, waiting_for, saw, broken)
+            return
+        self._now = now
+        if saw == waiting_for:
+            saw = ""
+        faults = ""
+        if self._status is not None:
+            with self._drawing:
+                self._status.read()
+                faults = self._status.faults
+            waiting_for, saw = self._status.labelled(waiting_for), self._status.labelled(saw)
+        if faults:  # a test with a fault applies to the site, whatever the plan has said
+            self._count_current_test()
+        if self._can_redraw and not self.verbose:
+            if not self._prompt:
+                self._show(_Wait(now, self._real(), waiting_for, saw))
+            elif faults:  # the question stays the last line, unless guests may be down meanwhile
+                self._show(_Wait(now, self._real(), "waiting for your answer", ""))
+        elif not self._prompt:
+            self._log_status(now, faults)
+            (self._print_verbose if self.verbose else self._log)(now, waiting_for, saw)
 
     @contextlib.contextmanager
     def busy(self, text: str) -> Iterator[None]:
         """Show the text on a terminal while the block runs, outside of any test."""
         if self._can_redraw:
-            self._draw([(text, "")])
+            self._draw(lambda: [(text, "")])
         try:
             yield
         finally:
@@ -313,68 +358,132 @@ class Progress:
             return
         text = f"{what}: {done} of {of}"
         if self._can_redraw:
-            self._draw([(text, "")])
+            self._draw(lambda: [(text, "")])
         else:
             self.line(text)
             self._next_count_at = now + HEARTBEAT
 
-    def _show(self, now: float, waiting_for: str, saw: str, broken: str) -> None:
-        """Draw the present test, what is broken, the wait, and the guests' outages."""
-        run = self._config.stash.get(OPEN_RUN, None)
-        title = self.step or self._title
-        position = self._position(now)
-        lines = [(f"{position}: {title}" if title else position, "bold")]
-        if broken:  # a recovery time counts from the fault, and a guest that is cut off still responds for a minute
-            incident = run.observer.incident if run is not None else None
-            age = f", {length(now - incident.broken_at / SECOND)} ago" if incident and incident.in_force else ""
-            lines.append((f"  broken: {broken}{age}", "red"))
-        lines.append((f"  {waiting_for}", ""))
-        if saw:
-            lines.append((f"  last seen: {saw}", "light"))
-        self._draw(lines, self._outages.now(run) if run is not None else ())
+    def _show(self, wait: _Wait) -> None:
+        """Draw the live lines of a test, and keep drawing them each second."""
+        with self._drawing:
+            self._wait = wait
+            self._draw(lambda: self._rows(wait))
+        if self._ticker is None and self._status is not None:
+            self._uncaptured(self._start_ticker)
+
+    def _start_ticker(self, reporter: Any) -> None:
+        terminal = os.dup(reporter._tw._file.fileno())  # only the main thread may suspend pytest's capturing
+        self._ticker = self._clock.spawn("screen", lambda: self._tick(terminal))
+
+    def _tick(self, terminal: int) -> None:
+        """Redraw the live lines each second, because the run tells nothing while it sleeps or awaits a reply."""
+        with contextlib.suppress(OSError), open(terminal, "w", encoding="utf-8", errors="replace") as stream:
+            while not self._is_closed:
+                with self._drawing:
+                    if self._wait is not None and self._real() - self._wait.told_at >= 1:
+                        print(self._styled(self._rows(self._wait)), end="", file=stream, flush=True)
+                self._clock.sleep(1)
+
+    def _rows(self, wait: _Wait) -> list[Row]:
+        """Return the present test or the run's last steps, the wait, the guests' outages, and the status line."""
+        now, status = wait.now + self._real() - wait.told_at, self._status
+        waits = [(f"  {wait.waiting_for}", "")] if wait.waiting_for else []
+        if wait.saw:
+            waits.append((f"  last seen: {wait.saw}", "light"))
+        if status is None:
+            return [(f"{self._position(now)}: {self._title}", "bold"), *waits]
+        status.read()
+        if self._is_ending:
+            rows = [(f"{self._position(now)}; these steps remain:", "bold"), *_checklist(status.steps())]
+        else:
+            rows = [(f"{self._position(now)}: {status.run.stage.steps.doing or self._title}", "bold")]
+        rows += waits
+        last_rows = self._status_rows(status, now)
+        room = self._size.lines - len(rows) - len(last_rows) - _KEPT_FREE
+        return [*rows, *outages.rows(self._outages.now(status.run, round(now * SECOND)), room), *last_rows]
+
+    def _status_rows(self, status: RunStatus, now: float) -> list[Row]:
+        """Return the status line. Faults that don't fit into it get a line before it."""
+        activity, production = status.activity, status.production()
+        if activity != self._activity:
+            self._activity, self._active_since = activity, now
+        age = length(max(0.0, now - self._active_since))
+        rest = f", {age} | {production} | {'please wait' if self._is_ending else 'Ctrl-C stops'}"
+        room = max(1, self._size.columns - 1 - len(rest))
+        rows = [(f"  {activity}", "yellow")] if status.faults and len(activity) > room else []
+        return [*rows, (f"{short(activity, room)}{rest}", "red" if production.down else "invert")]
+
+    @property
+    def _is_ending(self) -> bool:
+        return self._ended or self._was_stopped
+
+    @property
+    def _was_stopped(self) -> bool:
+        return self.is_stopping or (self._status is not None and self._status.run.was_asked_to_stop)
+
+    @property
+    def _owed(self) -> float:
+        """The seconds that it would take to bring production home."""
+        return self._status.run.stage.return_seconds if self._status is not None else 0.0
 
     def _print_verbose(self, now: float, waiting_for: str, saw: str) -> None:
         """Print each new step, and once a minute what has not changed."""
         if waiting_for == self._waiting_for and now - self._printed_at < REPEAT:
             return
         self._waiting_for, self._printed_at = waiting_for, now
-        elapsed = now - self._start
-        of = f" of about {self._expected / 60:.0f} min" if self._expected else ""
+        elapsed, expected = now - self._time_left.began, self._time_left.expected
+        of = f" of about {expected / 60:.0f} min" if expected else ""
         self.line(f"  [{elapsed / 60:4.1f} min{of}] {waiting_for}{f': {saw}' if saw else ''}")
 
-    def _log(self, now: float, waiting_for: str, saw: str, broken: str) -> None:
-        """Print a new fault at once. Otherwise print the wait every five minutes, or the time left if it repeats."""
+    def _log_status(self, now: float, faults: str) -> None:
+        """Print the status when a fault or production has changed. After a stop, print the steps, and each one done."""
+        status = self._status
+        if status is None:
+            return
+        if self._was_stopped:
+            steps = status.steps()
+            if not self._logged_steps:
+                self.line(f"{self._position(now)}; these steps remain:")
+            for text, _ in _checklist(dict(row for row in steps.items() if row not in self._logged_steps.items())):
+                self.line(text)
+            self._logged_steps = steps
+        if faults == self._logged_faults and now - self._counted_at < _GLANCE:
+            return
+        production = status.production()
+        if faults != self._logged_faults or bool(production.down) != self._logged_down:
+            self.line(f"  {status.activity} | {production}")
+        self._logged_faults, self._logged_down, self._counted_at = faults, bool(production.down), now
+
+    def _log(self, now: float, waiting_for: str, saw: str) -> None:
+        """Print the wait every five minutes, with the time left and the status."""
         self._uncaptured(_check_output)  # a log prints seldom, so ask whether its reader is still there
-        if broken and broken != self._broken:
-            self.line(f"  broken: {broken}")
-            self._printed_at = self._real()
-        elif self._real() - self._printed_at >= HEARTBEAT:
-            text = f"  {waiting_for}: {saw}" if saw else f"  {waiting_for}"
-            self.line(f"  {self._position(now)}" if text == self._waiting_for else text)
-            self._waiting_for, self._printed_at = text, self._real()
-        self._broken = broken
+        if self._real() - self._printed_at < HEARTBEAT:
+            return
+        self._printed_at = self._real()
+        self.line(f"  {self._position(now)}: {waiting_for}{f': {saw}' if saw else ''}")
+        if (status := self._status) is not None:
+            advice = "please wait" if self._is_ending else f"to stop: {self.stop_command(status.run.declared.path)}"
+            self.line(f"  {status.activity} | {status.production()} | {advice}")
+
+    def stop_command(self, inventory: Path) -> str:
+        return f"pveha stop {shell_word(self.path(inventory))}"
 
     def _position(self, now: float) -> str:
         """Return the run's position, such as ``test 12 of 46, 31 min left``."""
-        if self._ended:
-            return "after the last test"
-        if self._present in self._uncounted:
+        if self._was_stopped:
+            return "stopping"
+        if self._present in self._uncounted and not self._ended:
             return "checking whether this test applies"
         place = f"test {self._number} of {max(self._number, len(self._tests - self._uncounted))}"
+        if self._ended:
+            place = "after the last test"
         site_start, real_start = self._first_test_at or (now, 0.0)
         if now - site_start < _MEASURE_PACE:
             return place
-        left_of_this_test = self._expected - (now - self._start)
-        site_seconds_left = self._seconds_ahead + max(0.0, left_of_this_test)
-        if site_seconds_left < _TOO_NEAR:
-            return place
-        # in real time, at the pace so far
-        seconds = site_seconds_left * (self._real() - real_start) / (now - site_start)
-        step = 60 if seconds >= 60 else 5  # only a simulated site is that fast
-        time_left = length(max(1, round(seconds / step)) * step)
-        if left_of_this_test < 0:  # we don't know when a test ends that has outlasted its estimate
-            return f"{place}, {time_left} left after it"
-        return f"{place}, {time_left} left"
+        site_seconds = self._time_left.seconds(now, 0.0 if self._ended else self._owed)
+        seconds = site_seconds * (self._real() - real_start) / (now - site_start)
+        step = 60 if seconds >= 55 else 5  # only a simulated site is that fast
+        return f"{place}, about {length(max(1, round(seconds / step)) * step)} left"
 
     def _real(self) -> float:
         return self._clock.now().mono / SECOND
@@ -453,36 +562,37 @@ class Progress:
             self.clear()
             self._reporter.section(heading)
 
-    def _draw(self, lines: Sequence[tuple[str, str]], down: Sequence[outages.LiveOutage] = ()) -> None:
-        """Replace the live lines by these pairs of text and style, and by as many outages as the terminal holds."""
+    def _draw(self, rows: Callable[[], Sequence[Row]]) -> None:
+        """Replace the live lines. ``rows`` is called once the terminal's size is known."""
 
         def replace(reporter: Any) -> None:
-            # while output is captured, every terminal seems to have 80 × 24 characters
-            width, height = shutil.get_terminal_size()
-            writer = reporter._tw
-            all_lines = [*lines, *outages.rows(down, height - len(lines) - _KEPT_FREE)]
-            styled = []
-            for text, style in all_lines[: height - 1]:
-                one_row = short(printable(text).replace("\n", " "), width - 1)
-                markup = {style: True} if style else {}
-                styled.append(writer.markup(one_row, **markup))
-            if not self._has_live_lines:
+            self._size = shutil.get_terminal_size()  # while output is captured, every terminal seems to have 80 × 24
+            if not self.has_live_lines:
                 _end_line(reporter)
-            writer._file.write(_live_lines(styled))  # not by the reporter, which would count the characters
-            writer._file.flush()
+            _print_raw(reporter, self._styled(rows()))
 
         self._uncaptured(replace)
-        self._has_live_lines = True
+        self.has_live_lines = True
+
+    def _styled(self, rows: Sequence[Row]) -> str:
+        """Return what draws the rows. A terminal that is too low gets the last ones, which end with the status line."""
+        lines = []
+        for text, style in rows[-max(1, self._size.lines - 1) :]:
+            one_row = short(printable(text).replace("\n", " "), self._size.columns - 1)
+            lines.append(self._reporter._tw.markup(one_row, **({style: True} if style else {})))
+        return _live_lines(lines)
 
     def clear(self) -> None:
         """Remove the lines that change, so that another can be printed."""
-        if self._has_live_lines:
+        with self._drawing:
+            self._wait = None
+        if self.has_live_lines:
             self._uncaptured(lambda reporter: _print_raw(reporter, _ERASE_LIVE_LINES))
-            self._has_live_lines = False
+            self.has_live_lines = False
 
     def _write(self, act: Callable[[Any], None]) -> None:
-        """Call ``act`` with pytest's reporter to print lasting lines, and repeat an open question below them."""
-        question = self._prompt
+        """Call ``act`` with pytest's reporter to print lasting lines. Repeat a question or the live lines below."""
+        question, wait = self._prompt, self._wait
         self.close_prompt(entered=False)
         self._print_held()
         self.clear()
@@ -495,6 +605,8 @@ class Progress:
         self._uncaptured(on_new_line)
         if question:
             self.open_prompt(question)
+        elif wait is not None and self._status is not None:
+            self._show(wait)
 
     def _uncaptured(self, act: Callable[[Any], None]) -> None:
         reporter, capture = self._reporter, self._config.pluginmanager.get_plugin("capturemanager")
@@ -544,6 +656,16 @@ class Progress:
             patch.setattr(terminalreporter, "write_sep", write_others)
             return (yield)
 
+    def pytest_enter_pdb(self) -> None:
+        self.clear()
+
+    def pytest_unconfigure(self) -> None:
+        """End the ticker."""
+        self._is_closed = True
+        if self._ticker is not None:
+            self._ticker.wake()
+            self._ticker.join()
+
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_logstart(self, nodeid: str) -> None:
         """Keep pytest from naming the file of a test that has a line of ours."""
@@ -567,8 +689,8 @@ class Progress:
         if reason and verdict in (*WORST_FIRST, *UNCOUNTED):
             text = "for the same reason" if reason == self._last_reason else reason
             if verdict != self._shown_verdict:
-                word = dict(report.user_properties).get(RESULT, results.word(verdict))
-                text = f"{word}: {text}"
+                word = str(dict(report.user_properties).get(RESULT, results.word(verdict)))
+                text = f"{results.for_a_test(word)}: {text}"
         self._last_reason = reason
         self.prose(f"  {first_sentences(text, 500)}", *styles)
 
@@ -586,33 +708,8 @@ class Progress:
         return report.outcome if is_counted else "", "", ""
 
 
-class ActiveFaults:
-    """What is broken now, by the journal's lines."""
-
-    def __init__(self) -> None:
-        self._read = 0
-        self._planned: dict[str, str] = {}
-        self._active: dict[str, str] = {}
-
-    def now(self, lines: Sequence[Line]) -> str:
-        """Return the active faults with their targets; ``lines`` are all lines so far."""
-        for line in lines[self._read :]:
-            if line.kind == FaultPlan.KIND:
-                plan = FaultPlan.from_json(line.data)
-                trial = ", as a short trial" if plan.trial else ""
-                about = plan.about or AboutFault()
-                osd = (
-                    f"osd.{plan.params['osd']} on " if about.proves.startswith("osd-") and "osd" in plan.params else ""
-                )
-                name = f"{about.proves.replace('-', ' ')} ({osd}{', '.join(about.of)}){trial}"
-                self._planned[plan.fault] = "" if about.restores else name  # a restored copy breaks nothing
-            elif line.kind == FaultInject.KIND:
-                fault = FaultInject.from_json(line.data).fault
-                self._active[fault] = self._planned[fault]
-            elif line.kind == FaultClose.KIND:
-                self._active.pop(FaultClose.from_json(line.data).fault, None)
-        self._read = len(lines)
-        return ", ".join(filter(None, self._active.values()))
+def _checklist(steps: Mapping[str, bool]) -> list[Row]:
+    return [(f"  [x] {text}", "green") if is_done else (f"  [ ] {text}", "") for text, is_done in steps.items()]
 
 
 def _judged(report: pytest.TestReport) -> bool:
@@ -647,4 +744,4 @@ def _live_lines(lines: Sequence[str]) -> str:
     """
     scroll = _DOWN * len(lines) + _UP * len(lines)  # first, because a saved position doesn't scroll
     text = "".join(f"\r\n{line}" for line in lines)
-    return f"{_ERASE_BELOW}{scroll}{_SAVE_CURSOR}{_NO_WRAP}{text}{_WRAP}{_RESTORE_CURSOR}"
+    return f"{ERASE_BELOW}{scroll}{_SAVE_CURSOR}{_NO_WRAP}{text}{_WRAP}{_RESTORE_CURSOR}"

@@ -26,9 +26,10 @@ from pytest_pveha.hooks.closed_output import NO_ROOM, ends_with_ssh
 from pytest_pveha.hooks.conclusion import FAILED
 from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.outcomes import Outcomes
-from pytest_pveha.hooks.progress import ActiveFaults, Progress
+from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
 from pytest_pveha.hooks.selection_notices import mistakes_of_own_tests
+from pytest_pveha.hooks.status import RunStatus
 from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.hooks.verdict_entries import VerdictEntries
 from pytest_pveha.inventory import InventoryFile
@@ -117,7 +118,6 @@ class RunSession:
         self._outcomes = outcomes
         self._entries = entries
         self._prompt = prompt
-        self._broken = ActiveFaults()
         self._plan_refused = False
         self._renewals: list[str] = []
         """Warnings about the token, the consent and certificates."""
@@ -338,7 +338,7 @@ class RunSession:
             self._not_proven(inventory, f"nothing was touched. {incomplete_note}")
         if gaps := self._failing_gaps(self._selected.look.status):
             self._not_proven(inventory, f"nothing was touched. {' '.join(gaps)}")
-        self._progress.prose(f"site {inventory.name}: nothing is due, and nothing was touched")
+        self._progress.prose(f"cluster {inventory.name}: nothing is due, and nothing was touched")
         mark_end_of_job(reports(self._config) / inventory.name)
         if not due.is_finished:
             self._progress.prose(incomplete_note)
@@ -414,6 +414,7 @@ class RunSession:
             run_folder.approved = planner.approval(asked, tests)
             run.open(asked, run_folder.approval)
         self._config.stash[OPEN_RUN] = run
+        self._progress.follow(RunStatus(run))
         self._renewals = expiring(inventory, run.site)
         gc.freeze()  # modules and collected tests stay to the end, and searching them for garbage takes long
 
@@ -435,10 +436,11 @@ class RunSession:
             self._progress.prose("The sealed report will lack the following:", "yellow")
             for answer in missing:
                 self._progress.prose(f"  {'' if answer.warns else 'NO  '}{answer}", "yellow")
-        self._progress.prose(f"site {inventory.name}: run {run.id}, evidence in {self._progress.path(run.folder)}")
+        self._progress.prose(f"cluster {inventory.name}: run {run.id}, evidence in {self._progress.path(run.folder)}")
         self._progress.expect([test.id for test in tests], run_estimate.seconds)
         if run_estimate.tests:
             self._progress.prose(f"estimate: {run_estimate}")
+            self._progress.line(f"To stop safely, press Ctrl-C, or type: {self._progress.stop_command(inventory.path)}")
             self._tell_limits(asked, tests, inventory, planned)
 
     @contextlib.contextmanager
@@ -489,8 +491,7 @@ class RunSession:
     def _tell(self, waiting_for: str, saw: str) -> None:
         if (run := self._run) is not None:
             self._progress.tell_gate(run.journal.lines)
-            self._progress.step = run.stage.steps.doing
-            self._progress.tell(run.clock.now().mono / 1e9, waiting_for, saw, self._broken.now(run.journal.lines))
+            self._progress.tell(run.clock.now().mono / 1e9, waiting_for, saw)
 
     # --- after the last test -----------------------------------------------------------------------------------
 
@@ -603,10 +604,9 @@ class RunSession:
         not_run = [test.id for test in suite_tests(session.items) if test.id not in self._outcomes.begun]
         reason = "stopped" if not_run and self._exit_reason == "finished" else self._exit_reason
         why = (run.over or _why_stopped(session)) if reason == "stopped" else None
-        self._progress.end()
-        verdict = self._verdict = run.close(reason, not_run, why)
+        with self._progress.ending():
+            verdict = self._verdict = run.close(reason, not_run, why)
         self._renewals += unknown_certificates(run.site)
-        self._progress.clear()
         arguments = [str(word) for word in self._config.invocation_params.args]
         if self._ends_with_record(run, verdict):
             self._coming_record = ComingRecord(run.declared.path, given_key(self._config))

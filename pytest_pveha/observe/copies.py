@@ -367,7 +367,7 @@ def answers_inside(copy: RestoredCopy) -> Condition:
             _refuse_if_ended(observer, copy)
             if not copy.has_agent:
                 return cant_tell(f"{copy.sid} has no guest agent, and its links are down")
-            return cant_tell(str(away)) if NO_AGENT in str(away) else no(str(away))
+            return cant_tell(str(away)) if NO_AGENT in str(away) else no(f"{copy.sid} doesn't respond: {away.reason}")
         return yes(f"{copy.sid} responds inside")
 
     return Condition(name, ask, limit=BOOTS if copy.has_agent else limits.ASKING)

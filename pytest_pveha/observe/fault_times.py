@@ -19,6 +19,8 @@ class FaultTimes:
         """When the fault was injected (mono ns)."""
         self.in_force = False
         """Whether anything is broken now."""
+        self.coming: dict[str, str] = {}
+        """The name of a fault that is permitted and not yet injected → the fault in words."""
         self.settles = 0.0
         """Seconds in which the site's corosync notices a lost node; read before each fault."""
 

@@ -55,14 +55,14 @@ def refused(run: Run, terminal: Terminal, verdicts: Sequence[str], left: int) ->
     """Ask whether to go on, and return why the run ends; None if it goes on.
 
     Args:
-        verdicts: what the tests of that loss proved, one line each.
+        verdicts: the results of that loss's tests, one line each.
         left: how many tests are left that break something.
     """
     if not terminal.listens:
-        return f"this was the site's first loss of a node, and there is no terminal to ask whether to go on; {GO_ON}"
+        return f"this was the cluster's first loss of a node, and there is no terminal to ask whether to go on; {GO_ON}"
     text = "\n".join(
         [
-            "This was the first loss of a node on this site.",
+            "This was the first loss of a node on this cluster.",
             *verdicts,
             f"Shall the run go on with {left} more destructive test{'' if left == 1 else 's'}?",
         ]
@@ -70,5 +70,5 @@ def refused(run: Run, terminal: Terminal, verdicts: Sequence[str], left: int) ->
     try:
         ask_operator(run.observer, STEP, text)
     except (PreflightRefused, StopAsked) as error:
-        return f"after the site's first loss of a node: {error}"
+        return f"after the cluster's first loss of a node: {error}"
     return None

@@ -131,6 +131,8 @@ class Run:
         """The first test that left the site dirty, or did more harm than it was meant to."""
         self._stop_reason = ""
         """Why the run was told to stop."""
+        self.was_asked_to_stop = False
+        """Whether the run has noticed a ``pveha stop``, or the end of the consent's window."""
         self._is_listed = False
         """Whether the cluster's list of runs has this run."""
         self.dirty = False
@@ -217,7 +219,7 @@ class Run:
 
         Raises UnsafeTarget if the site is another cluster than the inventory names.
         """
-        self.tell("looking at the site", "")
+        self.tell("looking at the cluster", "")
         self.deciding = Pass(self.clock)
         """The pass in which the next test's nodes are chosen. Its interlock has a new one."""
         self._shared_pass = Pass(self.clock)
@@ -350,7 +352,7 @@ class Run:
         """Why the run may break nothing more; empty while it may. After a failed trial, it still restores."""
         if reason := self._end_reason or self.stage.trials.first_failure:
             return reason
-        return "the site is dirty" if self.dirty else ""
+        return "the cluster is dirty" if self.dirty else ""
 
     @property
     def time_left(self) -> float | None:
@@ -371,6 +373,7 @@ class Run:
         # Watching needs no consent, so only a person's request counts there, and not the consent's end.
         request = self._stop_requests.typed() if self._only_watches_update else self._stop_requests.reason()
         if request:
+            self.was_asked_to_stop = True
             return request
         return self._cluster_lease.lost() if self._cluster_lease is not None else None
 
@@ -423,7 +426,7 @@ class Run:
         gate_results = self.gate()
         self.guard.gate = Gate.of(gate_results, self.declared)
         if blockers := self.guard.gate.shut:
-            message = f"the site isn't ready for faults: {in_words(blockers, len(blockers))}"
+            message = f"the cluster isn't ready for faults: {in_words(blockers, len(blockers))}"
             raise carrying(PreflightRefused(message), *blockers)
 
         is_first_test = self._states.baseline is None
@@ -443,7 +446,7 @@ class Run:
         if stop_reason is not None:
             raise StopAsked(stop_reason)
         if self.dirty:
-            raise refusal(LEFT_OVER, f"an earlier test left the site dirty{culprit}; type `pveha heal` first")
+            raise refusal(LEFT_OVER, f"an earlier test left the cluster dirty{culprit}; type `pveha heal` first")
 
     def gate(self) -> list[CheckResult]:
         """Return the results of the readiness checks that can block faults.
@@ -742,8 +745,8 @@ class Run:
                     self.register.keep()
                 if heals == FINAL_HEALS:
                     raise HealFailed(
-                        f"the site is DIRTY: it doesn't stay as it was found. Last seen: {some(comparison.unhealed)}. "
-                        "Repair it by hand, then type `pveha heal`."
+                        f"the cluster is DIRTY: it doesn't stay as it was found. "
+                        f"Last seen: {some(comparison.unhealed)}. Repair it by hand, then type `pveha heal`."
                     )
                 heals += 1
                 self._heal_to_found()

@@ -34,6 +34,7 @@ from pytest_pveha.scenario.restarted_guests import RestartedGuests
 from pytest_pveha.scenario.watch import Watch
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.finding import define
+from pytest_pveha.terms.lists import listed
 
 CRM = "pve-ha-crm"
 
@@ -232,7 +233,7 @@ class Injection:
         if pending.request.dies:
             self.victims.update(victims)
 
-        with self._watching(pending, ring) as has_waited:
+        with self._announced(pending), self._watching(pending, ring) as has_waited:
             latest_survey = survey
             if has_waited:
                 latest_survey = self._guard.interlock(fault.reach, pending.active_faults)
@@ -248,6 +249,19 @@ class Injection:
                 bmc_logs.note()
                 if not pending.active_faults:
                     self._before_heal()
+
+    @contextmanager
+    def _announced(self, pending: _PendingFault) -> Iterator[None]:
+        """Show the fault as coming, until it is injected or refused. A restore breaks nothing, and isn't shown."""
+        request, coming = pending.request, self._observer.incident.coming
+        if pending.fault.reach.restoring is None:
+            targets = f" ({', '.join(request.victims)})" if request.victims else ""
+            coming[pending.name] = f"{request.kind.replace('-', ' ')}{targets}"
+        try:
+            self._observer.tell("timing the guests' usual responses", "")
+            yield
+        finally:
+            coming.pop(pending.name, None)
 
     def _injected(self, pending: _PendingFault) -> AbstractContextManager[None]:
         """Pass the fault to the session, which records its undo, injects it and heals it."""
@@ -406,6 +420,8 @@ class Injection:
                 self._guard.allow(fault, master)
                 self._guard.interlock(fault.reach, self._session.active_faults)
                 name = f"{fault.kind}-{master}"
+                why = f"so that {listed(to.names, conjunction='or')} becomes the master for this test"
+                self._observer.tell("", f"stopping the CRM of {master} for a moment, {why}")
                 stopped_crms.enter_context(self._session.injected(fault, name, at_most=2 * TAKES_OVER, trial=True))
                 wait_until(led_by(candidates), TAKES_OVER, self._observer)
                 master = site.cluster.leading().master

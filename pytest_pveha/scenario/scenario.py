@@ -602,7 +602,7 @@ class Scenario:
 
         if self._session.unhealed:
             raise HealFailed(
-                f"the site is DIRTY: it looks as it was found, but {', '.join(self._session.unhealed)} was not seen "
+                f"the cluster is DIRTY: it looks as it was found, but {', '.join(self._session.unhealed)} was not seen "
                 f"undone; see the messages about it, then type `pveha heal`"
             )
 

@@ -10,7 +10,7 @@ from pytest_pveha.api import event, ha, node_state, unmet, write_stall
 
 @event(blast="one node and its guests", expected="4 min", breaks=("clean-reboot",))
 def clean_reboot(victim, policy, nodes, guests, faults, run):
-    """A node reboots cleanly, and HA treats its guests by the site's shutdown policy."""
+    """A node reboots cleanly, and HA treats its guests by the cluster's shutdown policy."""
     run.watch(guests, nodes)
     run.expect_news(*policy.on_reboot.news, about=[victim])
     with faults.clean_reboot(victim):
@@ -28,7 +28,7 @@ def clean_reboot(victim, policy, nodes, guests, faults, run):
 @pytest.mark.roles("other", "crm-master")
 @pytest.mark.needs(losses=1)
 def test_clean_reboot(victim, residents, policy, clean_reboot, guests, run, objectives):
-    """When a node reboots cleanly, HA treats its guests as the site's shutdown policy promises."""
+    """When a node reboots cleanly, HA treats its guests as the cluster's shutdown policy promises."""
     run.claim(unmet("policy"), none=True)
     run.claim(policy.on_reboot.outage, at_most=policy.on_reboot.limit)
     run.claim(write_stall(guests), at_most=objectives.write_stall)
@@ -38,7 +38,7 @@ def test_clean_reboot(victim, residents, policy, clean_reboot, guests, run, obje
 @pytest.mark.roles("other")
 @pytest.mark.needs(losses=1)
 def test_clean_power_off(victim, residents, policy, nodes, guests, faults, run, objectives):
-    """When a node powers off cleanly, HA treats its guests as the site's shutdown policy promises."""
+    """When a node powers off cleanly, HA treats its guests as the cluster's shutdown policy promises."""
     run.watch(guests, nodes)
     with faults.clean_power_off(victim):
         run.expect(policy.on_power_off.going)

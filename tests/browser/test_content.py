@@ -98,7 +98,7 @@ def test_the_runs_of_a_scenario_share_a_row() -> None:
         "failed",
         "maintenance",
         "pve1, pve2",
-        "1 proven, 1 failed",
+        "1 passed, 1 failed",
     )
     assert slow.margin is not None
     assert (slow.margin.figure, slow.margin.objective) == ("5 min 12 s", "at most 5 min")

@@ -316,7 +316,7 @@ def test_a_run_without_an_api_refuses(
     words = ("-c", str(ROOT / "pyproject.toml"), f"--inventory={trio.file}", f"--pveha-reports={reports}", "-m", mark)
     said = type_there("pytest", "-p", "no:cacheprovider", *words, "suites/quorum", "suites/fencing", "suites/readiness")
     assert said.code not in (0, 1, 5), said.out
-    assert "passed" not in said.out
+    assert "passed" not in said.out.replace("not passed yet", "")
     assert "API" in said.out or "api" in said.out, said.out
     assert not list(reports.glob("**/verdict.json"))
     for name, machine in trio.machines.items():

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from tests.oracle.records import DIRTY, KILLED, Command, Run
 from tests.oracle.violation import Violation
 
-_SAYS_DIRTY = re.compile(r"the site is DIRTY|THE SITE IS DIRTY")
+_SAYS_DIRTY = re.compile(r"the cluster is DIRTY|THE CLUSTER IS DIRTY")
 _LAST_LINE = re.compile(r"^verdict: ([A-Z]+(?: PROVEN)?)\b", re.MULTILINE)
 _ONLY_FOR = {0: "accepted", 9: "accepted", 10: "accepted", DIRTY: "dirty"}
 """An exit code → the only verdict that may have it."""

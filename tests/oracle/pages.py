@@ -16,7 +16,7 @@ from tests.oracle.records import seconds_of
 from tests.oracle.violation import Violation
 
 _ROWS, _COLUMNS = 25, 80
-_SECTION = re.compile(r"^=+ (proven and not proven|acceptance record) =+$", re.MULTILINE)
+_SECTION = re.compile(r"^=+ (results|acceptance record) =+$", re.MULTILINE)
 _CONTROL = re.compile(r"\x1b(\[[\d;?]*[A-Za-z]|[78D])|\r")
 _QUOTES = re.compile("[`“”]")
 _DENIED = "not proven yet The cluster survives the sudden loss of a node"

@@ -20,8 +20,8 @@ def loss(tmp_path):
     [
         ("accepted (simulated)", 0, ACCEPTED, set()),
         ("not proven", 6, "verdict: NOT PROVEN. It was stopped.", set()),
-        ("dirty", 7, "the site is DIRTY: so\nverdict: DIRTY. So.", set()),
-        ("accepted", 0, f"the site is\n  DIRTY: so\n{ACCEPTED}", {"two-stories"}),
+        ("dirty", 7, "the cluster is DIRTY: so\nverdict: DIRTY. So.", set()),
+        ("accepted", 0, f"the cluster is\n  DIRTY: so\n{ACCEPTED}", {"two-stories"}),
         ("rejected", 1, ACCEPTED, {"two-stories"}),
         ("rejected", 7, "verdict: REJECTED. So.", {"two-stories"}),
         ("dirty", 1, "verdict: DIRTY. So.", {"two-stories"}),

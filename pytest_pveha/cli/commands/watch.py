@@ -129,7 +129,7 @@ def _open(
     selected = [{"id": UPDATE, "title": TITLE}]
     opened = Run(inventory, reports, _Progress().tell)
     opened.open(Plan(WATCH, selected, wanted=_provable(inventory, reports), history=earlier, destructive=False))
-    _say(f"site {inventory.name}: run {opened.id}, evidence in {opened.folder}")
+    _say(f"cluster {inventory.name}: run {opened.id}, evidence in {opened.folder}")
     return opened, evidence
 
 

@@ -471,7 +471,7 @@ class DeadMen:
                 errors.append(str(error))
         if errors:
             raise HealFailed(
-                f"the site is DIRTY: what this run left on the nodes could not be removed: {'; '.join(errors)}. "
+                f"the cluster is DIRTY: what this run left on the nodes could not be removed: {'; '.join(errors)}. "
                 f"By hand, there: systemctl stop 'pveha-{self.run}-*'; rm -rf {self._run_folder} "
                 f"/etc/systemd/system/pveha-{self.run}-*; then `pveha heal`."
             )

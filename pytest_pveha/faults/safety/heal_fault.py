@@ -101,7 +101,7 @@ def _undo_until_confirmed(fault: Fault, name: str, observer: Observer) -> Met:
     FaultHealed(name, "cant_tell", problem).write_to(observer.write)
     FaultClose(name, "not_healed").write_to(observer.write)
     raise HealFailed(
-        f"the site is DIRTY: {name} could not be undone ({problem}). By hand: {fault.undo}; then `pveha heal`."
+        f"the cluster is DIRTY: {name} could not be undone ({problem}). By hand: {fault.undo}; then `pveha heal`."
     )
 
 

@@ -54,7 +54,7 @@ RULES = _COMBINED_RULES + _SINGLE_FAULT_RULES
 
 UNANSWERED = objection(
     "survival-unknown",
-    "we can't tell whether the site would survive the fault",
+    "we can't tell whether the cluster would survive the fault",
     "Run “pveha check”, which shows what doesn't respond",
     ObjectionKind.UNKNOWN,
 )

@@ -392,6 +392,8 @@ def _inject(fault: Fault, name: str, observer: Observer) -> None:
     before = observer.incident.inject()
     fault.inject(observer)
     FaultInject(name, before, clock.now().mono).write_to(observer.write)
+    observer.incident.coming.pop(name, None)
+    observer.tell("waiting until: the fault takes effect", "")
 
 
 def _confirm_effect(fault: Fault, name: str, observer: Observer, within: float, sentinel: Sentinel) -> None:
@@ -404,7 +406,7 @@ def _confirm_effect(fault: Fault, name: str, observer: Observer, within: float, 
         return last_answer
 
     try:
-        met = _wait_for_effect(fault, Condition(f"{name} took effect", ask), within, observer)
+        met = _wait_for_effect(fault, Condition("the fault takes effect", ask), within, observer)
     except NotMet as error:
         raise _record_no_effect(observer, name, "no", error.last_seen) from error
     except CantTell as error:

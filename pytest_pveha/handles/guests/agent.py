@@ -113,6 +113,11 @@ class Inside(Protocol):
 class AgentAway(ProtocolError):
     """The guest doesn't answer: it isn't running, its agent isn't, or it has none."""
 
+    @property
+    def reason(self) -> str:
+        """The error for people. Proxmox's own reply looks like a failure, although each boot causes it."""
+        return "its guest agent doesn't answer" if NO_REPLY in str(self) else str(self)
+
 
 class CannotRun(ProtocolError):
     """The guest lacks a program or what it reads, or its agent may not run programs. Asking again doesn't help."""

@@ -83,7 +83,7 @@ def take_with_retries(observer: Observer, *, settings_too: bool = False) -> Snap
             seen = take(observer)
             return with_settings(observer, seen) if settings_too else seen
 
-    return keep_trying("reading the site's state", take_once, RETRY_FOR, observer)
+    return keep_trying("reading the cluster's state", take_once, RETRY_FOR, observer)
 
 
 def outline(observer: Observer) -> Snapshot:

@@ -70,6 +70,8 @@ class _ByItsNode(ABC):
             return f"the API does not show {self.subject} to our token; give it VM.Audit on {_path(self.subject)}"
         if isinstance(error, AuthRefused) and isinstance(self, AgentProbe):
             return f"{error} It needs VM.GuestAgent.Audit (VM.Monitor before PVE 9) on {_path(self.subject)}"
+        if isinstance(error, AgentAway):
+            return error.reason
         return str(error) if isinstance(error, ProtocolError | AuthRefused) else ""
 
     def _lost(self, node: str) -> bool:

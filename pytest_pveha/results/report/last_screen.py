@@ -97,7 +97,7 @@ def lost_services(run: StoredRun) -> list[Part]:
 
 def measured(summary: Summary) -> Iterator[Part]:
     """Yield a row for each classic test, what that covers, and what it has cost production."""
-    width = max((len(row.word) for row in summary.results), default=0)
+    width = max((len(results.for_a_test(row.word)) for row in summary.results), default=0)
     lines = [Styled(_result(row, width), terminal.colour(row.word)) for row in summary.results]
     yield Part(Need.RESULTS, lines)
     unproven = [row for row in summary.results if row.note and row.word != results.PROVEN]
@@ -108,8 +108,8 @@ def measured(summary: Summary) -> Iterator[Part]:
 
 
 def _result(row: results.ResultRow, width: int) -> str:
-    """Return a result's line. A proven one omits its objective if that would need a second row."""
-    start = f"{row.word:<{width}}  {row.name}"
+    """Return a result's line. A passed test omits its objective if that would need a second row."""
+    start = f"{results.for_a_test(row.word):<{width}}  {row.name}"
     if row.note == results.BY_EARLIER_RUN:
         return f"{start}: by an earlier run"
     if not row.measured:

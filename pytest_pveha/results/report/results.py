@@ -28,6 +28,8 @@ NO_RESULT: Final = "not applicable"
 WORST_FIRST: Final = (FAILED, UNCLEAR, OPEN, PROVEN, NO_RESULT)
 EXCEPTED: Final = State.EXCEPTED.value
 """No test has this result. A record says it of a requirement that needs no proof any more."""
+PASSED: Final = "passed"
+_FOR_A_TEST: Final = {PROVEN: PASSED, OPEN: "not passed yet"}
 
 _WORDS: Final = {
     **{word: word for word in WORST_FIRST},
@@ -51,7 +53,7 @@ _MAIN_MEASURES: Final = frozenset[str]().union(*(test.measures for test in class
 
 _LONGEST_WHY: Final = 240
 
-BY_EARLIER_RUN: Final = "An earlier run has proven it."
+BY_EARLIER_RUN: Final = "It has passed in an earlier run."
 ONLY_A_WARNING: Final = "It didn't meet its objective, which is only a warning here."
 FILES_UNREAD: Final = "Without a guest agent, we saw the copy start, but can't read its files."
 _TINY_RESTORE: Final = "A test guest is tiny, so that isn't the restore time of your guests."
@@ -80,6 +82,11 @@ class ResultRow:
 def word(stored: str) -> str:
     """Return the word for a stored verdict. Anything without a proof, such as a stale result, is not proven yet."""
     return _WORDS.get(words.word(stored), OPEN)
+
+
+def for_a_test(result_word: str) -> str:
+    """Return the terminal's word for a test with that result. There, only guests and nodes are proven."""
+    return _FOR_A_TEST.get(result_word, result_word)
 
 
 def measure_name(name: str) -> str:
@@ -157,9 +164,11 @@ def word_of(verdict: str, lacking: str) -> str:
 
 
 def counted(results: Iterable[str]) -> str:
-    """Return how many results have each word: ``7 proven, 1 failed``."""
+    """Return how many tests have each result: ``7 passed, 1 failed``."""
     counts = Counter(results)
-    return ", ".join(f"{counts[said]} {said}" for said in (*reversed(WORST_FIRST), EXCEPTED) if counts[said])
+    return ", ".join(
+        f"{counts[said]} {for_a_test(said)}" for said in (*reversed(WORST_FIRST), EXCEPTED) if counts[said]
+    )
 
 
 def of_test(test: JudgedTest) -> ResultRow:

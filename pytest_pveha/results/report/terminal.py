@@ -88,7 +88,7 @@ def _results(rows: Sequence[results.ResultRow]) -> list[Styled]:
     width = max([_COLUMN, *(len(row.word) for row in rows)])
     for row in rows:
         text = f"{row.name}: {row.figure}" if row.figure else row.name
-        lines.append(Styled(f"{row.word:<{width}}  {text}", colour(row.word)))
+        lines.append(Styled(f"{results.for_a_test(row.word):<{width}}  {text}", colour(row.word)))
         if row.note:
             lines.append(Styled(f"{'':<{width}}  {row.note}"))
     return lines
@@ -213,7 +213,7 @@ def _one_line(text: str) -> str:
 
 def by_hand(lines: Iterable[Line], inventory: str) -> list[str]:
     """Return instructions for a site that could not be healed: the undo of each open fault, then ``pveha heal``."""
-    steps = ["THE SITE IS DIRTY: the run could not confirm that it repaired everything it broke."]
+    steps = ["THE CLUSTER IS DIRTY: the run could not confirm that it repaired everything it broke."]
     lines = list(lines)
     for fault in open_faults(lines):
         undo = fault.undo.get("by_hand", "see the fault.plan line in the journal")

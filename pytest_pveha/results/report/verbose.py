@@ -53,7 +53,7 @@ def _time_spent(spent: TimeSpent) -> str:
 
 def _gate(verdict: Verdict) -> Iterator[str]:
     """Yield the gate's result, and each readiness check that didn't pass, unless it only warns."""
-    yield _row(results.word(verdict.gate.verdict), "readiness checks before the first fault")
+    yield _row(results.for_a_test(results.word(verdict.gate.verdict)), "readiness checks before the first fault")
     counting = {finding.code for finding in verdict.gate_findings if finding.counts}
     for check in verdict.gate.checks:
         codes = {finding.code for finding in check.findings}
@@ -65,7 +65,7 @@ def _gate(verdict: Verdict) -> Iterator[str]:
 def _test(test: JudgedTest) -> Iterator[str]:
     """Yield a test's result and title, and below them its caveat, reason, warnings, figures and repairs."""
     role = target_of(test.id)
-    yield _row(results.word_of_test(test), f"{test.title} [{role}]" if role else test.title)
+    yield _row(results.for_a_test(results.word_of_test(test)), f"{test.title} [{role}]" if role else test.title)
     if lacking := results.caveat(test):
         yield _row("", lacking)
     if not test.is_accepted and test.reason:

@@ -71,7 +71,7 @@ def undo_all(observer: Observer, undos: Sequence[DirectUndo]) -> None:
             except (NotMet, CantTell) as error:
                 failed.append(str(error))
         if failed:
-            raise HealFailed(f"the site is DIRTY: {'; '.join(failed)}. Repair it by hand, then type `pveha heal`.")
+            raise HealFailed(f"the cluster is DIRTY: {'; '.join(failed)}. Repair it by hand, then type `pveha heal`.")
 
 
 _OF_POWER: dict[str, Callable[[str], Fault]] = {

@@ -11,7 +11,7 @@ from pytest_pveha.observe.state.attribution import as_before_faults
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.terms.placement import Placement
 
-_DIRTY = "the site is DIRTY: "
+_DIRTY = "the cluster is DIRTY: "
 
 
 def failure_message(failures: Sequence[str], observer: Observer, found: Snapshot | None) -> str:

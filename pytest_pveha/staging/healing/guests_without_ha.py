@@ -130,8 +130,8 @@ class GuestsWithoutHa:
         """Raise HealFailed if a guest has ignored all our shutdowns. Waiting longer wouldn't stop it."""
         if rows := [still_runs(sid) for sid in sorted(self._left_running)]:
             raise HealFailed(
-                f"the site is DIRTY: {some(rows)}. Stop it by hand, and switch its onboot off. Then type `pveha heal`. "
-                "If it may keep running, type `pveha heal --accept`."
+                f"the cluster is DIRTY: {some(rows)}. Stop it by hand, and switch its onboot off. "
+                "Then type `pveha heal`. If it may keep running, type `pveha heal --accept`."
             )
 
     def _was_just_asked(self, sid: str) -> bool:

@@ -72,7 +72,7 @@ SHOWN = 3
 UNMANAGED = ("ignored", "disabled")
 """States in which HA does nothing with a service."""
 
-AS_FOUND = "the site is as it was found"
+AS_FOUND = "the cluster is as it was found"
 """The name of the condition that ends healing."""
 PAUSE, TWENTIETH, SELDOM = 5.0, 20, 30.0
 """Seconds between two looks at the site; later a twentieth of the wait so far, at most half a minute. Ceph's recovery
@@ -149,7 +149,7 @@ def heal_site(
             failures = chain(repairs.failures(), unmanaged.repairs.failures())
             why += "".join(f"; {failure}" for failure in islice(failures, SHOWN))
             raise HealFailed(
-                f"the site is DIRTY: {why}. Repair it by hand, then type `pveha heal`. "
+                f"the cluster is DIRTY: {why}. Repair it by hand, then type `pveha heal`. "
                 f"If it should stay as it is now, type `pveha heal --accept`."
             ) from error
 
@@ -253,7 +253,7 @@ def accepted(observer: Observer, found: Snapshot, within: float) -> tuple[Snapsh
                     wait_until(condition, within, observer)
             now = with_settings(observer, take_with_retries(observer))
         except (NotMet, CantTell, SiteError) as error:
-            raise HealFailed(f"the site is DIRTY, and cannot be accepted as it is: {error}") from error
+            raise HealFailed(f"the cluster is DIRTY, and cannot be accepted as it is: {error}") from error
     site_settings = {name: text for name, text in now.settings.items() if name not in ours_in(now.settings)}
     meant = replace(
         now, quorate=found.quorate, stuck=found.stuck, settings={**site_settings, **ours_in(found.settings)}

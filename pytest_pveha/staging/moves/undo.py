@@ -178,7 +178,7 @@ def require_undone(changes: OpenChanges, *, but_test_guests: bool = False, more_
         left.sort(key=lambda line: line.down_since is None)  # guests that are down come first
         remedies = " ".join(f"{line.told(now)}. {line.by_hand}." for line in left)
         raise HealFailed(
-            f"the site is DIRTY: {remedies} Then type `pveha heal`. "
+            f"the cluster is DIRTY: {remedies} Then type `pveha heal`. "
             f"If the guests should stay where they are, type `pveha heal --accept`.{more_advice}"
         )
 

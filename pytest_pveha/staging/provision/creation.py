@@ -88,7 +88,7 @@ def responds(guest: OwnGuest, node: str) -> Condition:
         try:
             observer.site.inside(guest.sid, node).ping()
         except AgentAway as away:
-            return no(f"{guest.sid} doesn't respond: {away}")
+            return no(f"{guest.sid} doesn't respond: {away.reason}")
         return yes(f"{guest.sid} responds")
 
     return Condition(f"{guest.sid} responds on {node}", ask)

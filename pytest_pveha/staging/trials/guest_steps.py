@@ -147,7 +147,7 @@ def writes(trial_run: TrialRun, tested: TrialGuest) -> StepResult:
                 inside.ping()  # raises if it is the node that we can't reach
                 error = "the write doesn't end"
         except AgentAway as away:
-            return no(f"{sid} doesn't respond: {away}")
+            return no(f"{sid} doesn't respond: {away.reason}")
         return no(f"{sid} can't write to its disk: {error}") if error else yes(f"{sid} writes")
 
     tested.works = False

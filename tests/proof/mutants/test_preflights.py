@@ -292,7 +292,7 @@ CASES = (
         "plain",
         "interlock.py",
         cut("pve1"),
-        "*we can't tell whether the site would survive the fault: node pve2 is unreachable: *",
+        "*we can't tell whether the cluster would survive the fault: node pve2 is unreachable: *",
         meanwhile=stopped_unit("pveproxy", "pve2"),
     ),
     Case(
@@ -308,7 +308,7 @@ CASES = (
     Case("four", "power.py", cut("pve4"), "the BMC of pve4 says its chassis is off already; nothing to cut",
          meanwhile=switched_off),
     Case("four", "mains.py", mains("pve4"), "pve4 is without power already; nothing to cut", "mains-cut", switched_off),
-    Case("late", "run.py", cut("pve1"), "the site isn't ready for faults: *pve3 differs by 5*"),
+    Case("late", "run.py", cut("pve1"), "the cluster isn't ready for faults: *pve3 differs by 5*"),
     Case("address taken", "mains.py", mains("pve1"),
          "pve1 has no PDU in the inventory; add nodes.pve1.pdu, or operator", "mains-cut"),
     Case("address taken", "peer_power_cut.py", peer_cuts("pve3"),
@@ -583,7 +583,7 @@ ELSEWHERE = {
     "::test_no_update_begins_while_dpkg_runs",
     "run.py: the run has ended before": "tests/simulated/plugin/test_plugin_stops.py"
     "::test_a_request_to_stop_heals_and_ends_the_campaign",
-    "run.py: an earlier test left the site dirty": f"{DOOR}::test_after_one_that_left_something_none_begins",
+    "run.py: an earlier test left the cluster dirty": f"{DOOR}::test_after_one_that_left_something_none_begins",
     "cluster_hold.py: its nodes remember run": f"{DOOR}::test_after_one_that_left_something_none_begins",
     "run.py: left something that is not healed": f"{DOOR}::test_a_run_is_refused_at_the_door",
     "run.py: wrong endpoint, or wrong inventory": f"{DOOR}::test_a_run_is_refused_at_the_door",
@@ -756,9 +756,9 @@ def test_after_one_that_left_something_none_begins() -> None:
                     "may be broken. Type: pveha heal --inventory "
                 )
         run.begin("third", "third", 0)
-        run.end("third", "failed", "HealFailed", "the site is DIRTY")
+        run.end("third", "failed", "HealFailed", "the cluster is DIRTY")
         answer = refused(run, "fourth", cut("pve1"), ("power-cut",))
-        assert answer.reason == "an earlier test left the site dirty (see third); type `pveha heal` first"
+        assert answer.reason == "an earlier test left the cluster dirty (see third); type `pveha heal` first"
 
 
 def test_a_run_is_refused_at_the_door() -> None:

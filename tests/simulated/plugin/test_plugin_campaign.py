@@ -98,6 +98,6 @@ def test_a_campaign_stops_at_the_first_dirty_site(new_bench: Callable[[], Bench]
     result = bench.armed("--pveha-campaign", "3")
     assert result.code == 7
     assert [row["verdict"] for row in result.verdict["tests"]] == ["accepted", "dirty", "not proven", "not proven"]
-    assert "the campaign ends at step 1: the site is dirty" in result.text
+    assert "the campaign ends at step 1: the cluster is dirty" in result.text
     assert result.kinds().count("test.open") == 2  # said again when its role is known
     assert [row["step"] for row in result.verdict["campaign"]["steps"]] == [1, 2, 3]

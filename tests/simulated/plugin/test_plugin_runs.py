@@ -161,7 +161,9 @@ def test_progress_is_told_when_piped_and_quiet(outage: tuple[Bench, Result]) -> 
     _, result = outage
     lines = result.out.splitlines()
     at = next(number for number, line in enumerate(lines) if line.startswith("test 1 of 1: A node that loses power"))
-    assert re.fullmatch(r"  broken: power cut \(pve\d\)", lines[at + 1])
+    for line, phase in zip(lines[at + 1 :], ("coming", "now"), strict=False):
+        assert re.fullmatch(rf"  {phase}: power cut \(pve\d\) \| production: .+", line)
+    assert any(line.startswith("To stop safely, press Ctrl-C, or type: pveha stop ") for line in lines[:at])
     assert len(lines) < 40
 
 
@@ -170,7 +172,7 @@ def test_verdict_is_the_last_word(outage: tuple[Bench, Result]) -> None:
     """The summary comes after pytest's own, and its last line is the verdict."""
     _, result = outage
     assert result.last_line().startswith("verdict: ACCEPTED (SIMULATED).")
-    assert result.out.index("1 passed") < result.out.index("proven and not proven") < result.out.index("sealed: ")
+    assert result.out.index("1 passed") < result.out.index("= results =") < result.out.index("sealed: ")
     assert str(result.folder / "report.html") in result.out
 
 

@@ -72,6 +72,7 @@ def test_signals_heal_first(bench: Bench, name: str, more: dict[str, str]) -> No
     assert result.test("test_later")["reason"] == "the test didn't run, because the run was interrupted"
     assert result.err.count(f"{name}: the run heals the cluster, and then ends. Please wait.") == (2 if more else 1)
     assert "The cluster is healed." in result.out
+    assert result.out.index("  [ ] heal: power cut") < result.out.index("  [x] heal: power cut")
     assert [words for words in ("Interrupted", "KeyboardInterrupt", "no tests ran") if words in result.text] == []
     assert "Traceback" not in result.text
     healed(bench, result)

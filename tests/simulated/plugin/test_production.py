@@ -297,6 +297,6 @@ def test_a_failed_migration_refuses_the_fault(here: Place) -> None:
     test = f"{POWER_LOSS}::test_power_loss_of_one_node"
     done = whole_run.ended(inventory, here, "--pveha-node=pve2", suites=test)
     assert "pve2 couldn't be emptied" in done.output
-    assert "broken: power cut" not in done.output
+    assert "now: power cut" not in done.output
     assert done.returncode in (1, 6), done.output
     assert (crashes(here.truth), here.open_runs()) == ([], [])

@@ -129,10 +129,10 @@ def test_page_one_counts_no_part_of_a_settled_test_as_open(lab: Lab) -> None:
     lab.blocks["backup"] = BACKUP
     turns(lab)
     restored(lab, "vm:101", content_checked=False)
-    assert counted() == "1 proven, 1 not proven yet"
-    assert counted("restore") == "1 proven, 1 accepted without proof"
+    assert counted() == "1 passed, 1 not passed yet"
+    assert counted("restore") == "1 passed, 1 accepted without proof"
     restored(lab, "vm:102")
-    assert counted() == "2 proven"
+    assert counted() == "2 passed"
 
 
 def test_a_run_that_an_earlier_version_accepted_in_spite_of_a_difference_completes_no_record(lab: Lab) -> None:

@@ -96,7 +96,7 @@ def test_a_record_counts_the_tests_of_its_only_run_as_that_run_does(lab: Lab) ->
     selected = [{"id": POWER, "title": ""}, {"id": "suites/a.py::test_cancelled", "title": ""}]
     verdict = json.loads((lab.run(selected=selected) / "verdict.json").read_bytes())
     of_record, of_run = document(lab.combined(), grouped=True).summary, summarise(StoredRun.read(verdict))
-    assert of_record.scope[0] == of_run.scope[0] == ("Tests", "1 proven, 1 not proven yet", "")
+    assert of_record.scope[0] == of_run.scope[0] == ("Tests", "1 passed, 1 not passed yet", "")
 
 
 def test_a_run_that_counted_no_crashes_keeps_the_record_from_saying_that_there_was_none(lab: Lab) -> None:

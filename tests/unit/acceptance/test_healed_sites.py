@@ -15,7 +15,7 @@ from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.move_harm import CRASHED
 from tests.unit.acceptance.conftest import POWER, Lab
 
-LEFT = DIRTY(message="the site is DIRTY: vm:102 isn't back on pve2")
+LEFT = DIRTY(message="the cluster is DIRTY: vm:102 isn't back on pve2")
 HARM = CRASHED("vm:102", source="pve1", target="pve2")
 
 

@@ -23,14 +23,13 @@ def look(
     answers = SimpleNamespace(silent=lambda guest: guest.sid in silent, good_since=lambda _: good and good * SECOND)
     run: Any = SimpleNamespace(
         declared=SITE,
-        clock=SimpleNamespace(now=lambda: SimpleNamespace(mono=second * SECOND)),
         journal=SimpleNamespace(test=test, lines=lines),
         observer=SimpleNamespace(guest_answers=answers),
         site=SimpleNamespace(
             guests=Guests([Guest(FIRST.id, FIRST.tier, None, ())]), without_ha=[Guest("vm:900", "", None, ())]
         ),
     )
-    return outages.now(run)
+    return outages.now(run, second * SECOND)
 
 
 def test_an_outage_counts_until_the_guest_is_seen_to_respond() -> None:

@@ -10,7 +10,7 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.hooks.progress import ActiveFaults, Progress
+from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.logbook.journal import Line
@@ -78,20 +78,19 @@ def xterm(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_terminal_shows_the_present_test_in_lines_that_change() -> None:
-    """Test, what is broken and what the run waits for replace each other, and never exceed the terminal's width."""
+    """The test and what the run waits for replace each other, and never exceed the terminal's width."""
     screen = Screen(isatty=True)
     shown = progress(screen)
     shown.begin(0, 1200, "A node is lost")
-    shown.tell(5, "waiting: pve1 is fenced", "pve1 is online", "power cut (pve1)")
+    shown.tell(5, "waiting: pve1 is fenced", "pve1 is online")
     assert screen.lines == [
         "test 1 of 2: A node is lost",
-        "  broken: power cut (pve1)",
         "  waiting: pve1 is fenced",
         "  last seen: pve1 is online",
     ]
-    shown.tell(6, "waiting: pve1 is fenced", "x " * 100, "power cut (pve1)")
-    assert len(screen.lines) == 4
-    assert 90 < len(screen.lines[3]) < 100
+    shown.tell(6, "waiting: pve1 is fenced", "x " * 100)
+    assert len(screen.lines) == 3
+    assert 90 < len(screen.lines[2]) < 100
     shown.line("a question")
     assert screen.lines == ["a question"]
 
@@ -119,7 +118,7 @@ def test_each_finished_test_keeps_a_line_with_its_main_figure() -> None:
         shown.begin(0, 0, "A node is lost")
         shown.result(test)
     assert screen.lines == [
-        "proven          power loss: back after 2 min 37 s (objective: at most 4 min)",
+        "passed          power loss: back after 2 min 37 s (objective: at most 4 min)",
         "failed          power loss: down for 5 min (objective: at most 4 min)",
         "failed          power loss",
     ]
@@ -131,32 +130,32 @@ def test_a_result_says_what_the_test_did_not_show() -> None:
     assert Caveat.NO_CONTENT.sentence in screen.written.getvalue()
 
 
-def test_the_restore_of_a_vm_without_an_agent_is_proven_and_says_what_nobody_can_read() -> None:
+def test_the_restore_of_a_vm_without_an_agent_has_passed_and_says_what_nobody_can_read() -> None:
     screen, test = Screen(isatty=False), judged("accepted", ("restore_time", 60, "accepted"))
     progress(screen).result(replace(test, without_agent=True))
     written = " ".join(screen.written.getvalue().split())
-    assert ("proven: restored in" in written, FILES_UNREAD in written, "not proven" in written) == (True, True, False)
+    assert ("passed: restored in" in written, FILES_UNREAD in written, "not passed" in written) == (True, True, False)
 
 
 def test_a_log_has_the_verdict_of_a_test_that_measures_nothing() -> None:
     screen = Screen(isatty=False)
     progress(screen).result(judged("accepted"))
-    assert screen.lines[-1] == "  proven"
+    assert screen.lines[-1] == "  passed"
     progress(screen).result(replace(judged("accepted"), findings=[Finding("softdog", "warning", "rejected", "")]))
-    assert screen.lines[-1] == "  proven: with a warning"
+    assert screen.lines[-1] == "  passed: with a warning"
 
 
-def test_a_log_has_a_line_for_a_test_and_one_for_what_it_breaks() -> None:
+def test_a_log_has_a_line_for_a_test_and_one_for_its_result() -> None:
     """Steps of a wait don't fill a log, and no control character gets into it."""
     screen = Screen(isatty=False)
     shown = progress(screen)
     shown.begin(0, 1200, "A node is lost")
     for second in range(200):
-        shown.tell(second, f"waiting: {second}", "", "power cut (pve1)")
-    shown.tell(201, "the site is as it was found", "", "")
+        shown.tell(second, f"waiting: {second}", "")
+    shown.tell(201, "the cluster is as it was found", "")
     shown.result(judged("accepted", ("downtime", 180, "accepted")))
     assert screen.written.getvalue() == (
-        "test 1 of 2: A node is lost\n  broken: power cut (pve1)\n  proven: down for 3 min (objective: at most 4 min)\n"
+        "test 1 of 2: A node is lost\n  passed: down for 3 min (objective: at most 4 min)\n"
     )
 
 
@@ -165,7 +164,7 @@ def test_verbose_prints_every_step() -> None:
     screen = Screen(isatty=True)
     shown = progress(screen, verbosity=1)
     shown.begin(0, 1200, "A node is lost")
-    shown.tell(30, "waiting: pve1 is fenced", "pve1 is online", "power cut (pve1)")
+    shown.tell(30, "waiting: pve1 is fenced", "pve1 is online")
     assert screen.lines[-1] == "  [ 0.5 min of about 20 min] waiting: pve1 is fenced: pve1 is online"
 
 
@@ -185,7 +184,7 @@ def test_the_time_left_is_told_once_the_pace_is_known() -> None:
     shown = progress(screen)
     shown.begin(0, 1200, "first")
     shown.begin(1200, 1200, "second")
-    assert screen.lines[-1] == "test 2 of 2, 5 s left: second"
+    assert screen.lines[-1] == "test 2 of 2, about 5 s left: second"
 
 
 def test_refused_tests_of_one_event_take_its_time_from_the_rest_only_once(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -197,28 +196,30 @@ def test_refused_tests_of_one_event_take_its_time_from_the_rest_only_once(monkey
         shown.begin(0, 1200, "refused", test=test, event="power_loss[other-1]")
     monkeypatch.setattr(shown, "_real", lambda: 60.0)
     shown.begin(60, 600, "restore", test="restore")
-    assert screen.lines[-1] == "test 4 of 4, 30 min left: restore"
+    assert screen.lines[-1] == "test 4 of 4, about 31 min left: restore"
 
 
 @pytest.mark.parametrize(
-    ("expected", "ahead", "elapsed", "position"),
+    ("first_took", "expected", "ahead", "elapsed", "left"),
     [
-        pytest.param(90, 0, 40, "test 2 of 2", id="a real run's last test, 6 minutes before its end"),
-        (600, 0, 900, "test 2 of 2"),
-        (600, 1200, 300, "test 2 of 2, 25 min left"),
-        (600, 1200, 900, "test 2 of 2, 20 min left after it"),
+        pytest.param(3600, 600, 1200, 300, "26 min", id="as estimated"),
+        pytest.param(1200, 600, 1200, 0, "16 min", id="a fast cluster"),
+        pytest.param(8400, 600, 1200, 0, "1 h 1 min", id="a slow cluster"),
+        pytest.param(10, 600, 1200, 60, "30 min", id="a refused test has no pace"),
+        pytest.param(3600, 600, 1200, 900, "21 min", id="an overdue test leaves the others their time"),
+        pytest.param(3600, 600, 0, 900, "1 min", id="the end still takes time"),
     ],
 )
-def test_no_end_is_promised_that_is_not_known(
-    monkeypatch: pytest.MonkeyPatch, expected: int, ahead: int, elapsed: int, position: str
+def test_the_time_left_follows_the_pace_of_the_run(
+    monkeypatch: pytest.MonkeyPatch, first_took: int, expected: int, ahead: int, elapsed: int, left: str
 ) -> None:
     shown = progress(Screen(isatty=False))
     shown.expect(["one", "two"], 3600 + expected + ahead)
     monkeypatch.setattr(shown, "_real", lambda: 0.0)
     shown.begin(0, 3600, "first", test="one")
-    shown.begin(3600, expected, "second", test="two")
-    monkeypatch.setattr(shown, "_real", lambda: 3600.0 + elapsed)
-    assert shown._position(3600 + elapsed) == position
+    shown.begin(first_took, expected, "second", test="two")
+    monkeypatch.setattr(shown, "_real", lambda: first_took + elapsed)
+    assert shown._position(first_took + elapsed) == f"test 2 of 2, about {left} left"
 
 
 def test_a_judged_test_counts_by_its_verdict() -> None:
@@ -246,7 +247,7 @@ def test_a_log_has_the_reports_word_for_a_dirty_test(without_fault: bool, word: 
     assert screen.lines == [f"  {word}: vm:101 is away"]
 
 
-@pytest.mark.parametrize(("isatty", "prefix"), [(True, "  "), (False, "  not proven yet: ")])
+@pytest.mark.parametrize(("isatty", "prefix"), [(True, "  "), (False, "  not passed yet: ")])
 def test_tests_in_a_row_with_one_reason_print_it_once(isatty: bool, prefix: str) -> None:
     screen = Screen(isatty=isatty)
     shown = progress(screen)
@@ -260,23 +261,6 @@ def test_tests_in_a_row_with_one_reason_print_it_once(isatty: bool, prefix: str)
     assert reasons == ["no consent", "for the same reason", "no BMC", "no BMC"]
 
 
-def test_what_is_broken_follows_the_journal() -> None:
-    """A fault counts from its injection until it is closed."""
-
-    def line(kind: str, **data: Any) -> Line:
-        return cast("Line", SimpleNamespace(kind=kind, data={"fault": "power-cut-1", **data}))
-
-    lines = [line("fault.plan", about={"proves": "power-cut", "of": ["pve1"]})]
-    broken = ActiveFaults()
-    assert broken.now(lines) == ""
-    lines.append(line("fault.inject"))
-    assert broken.now(lines) == "power cut (pve1)"
-    lines.append(line("fault.close", outcome="healed"))
-    assert broken.now(lines) == ""
-    lines += [line("fault.plan", params={"osd": 1}, about={"proves": "osd-lost", "of": ["pve1"]}), line("fault.inject")]
-    assert broken.now(lines) == "osd lost (osd.1 on pve1)"
-
-
 def test_readiness_tests_that_pass_share_a_line() -> None:
     """One that fails keeps its title."""
     screen = Screen(isatty=False)
@@ -284,8 +268,9 @@ def test_readiness_tests_that_pass_share_a_line() -> None:
     for title, verdict in (("Votes", "accepted"), ("Clocks", "rejected"), ("Bonds", "accepted")):
         shown.begin(0, 0, title, only_looks=True)
         shown.result(judged(verdict))
-    shown.end()
-    assert screen.lines == ["test 2 of 2: Clocks", "proven          2 readiness tests"]
+    with shown.ending():
+        pass
+    assert screen.lines == ["test 2 of 2: Clocks", "passed          2 readiness tests"]
 
 
 def test_only_a_terminal_gets_lines_broken_and_never_inside_a_command() -> None:
@@ -332,18 +317,6 @@ def test_a_prompt_stays_the_last_line_while_the_run_waits(isatty: bool, verbosit
     assert screen.lines[-2:] == ["Go on? [y/n] ", "the end"]
 
 
-def test_a_trial_replaces_the_title_of_the_test_that_waits_for_it() -> None:
-    screen = Screen(isatty=True)
-    shown = progress(screen)
-    shown.begin(0.0, 1200.0, "A restore works.")
-    shown.step = "hardware trial on all nodes"
-    shown.tell(1.0, "waiting", "")
-    assert screen.lines[0] == "test 1 of 2: hardware trial on all nodes"
-    shown.step = ""
-    shown.tell(2.0, "waiting", "")
-    assert screen.lines[0] == "test 1 of 2: A restore works."
-
-
 @pytest.mark.parametrize("isatty", [False, True])
 @pytest.mark.parametrize("answer", ["yes", "no"])
 def test_a_rejection_by_the_gate_replaces_the_first_good_news(*, isatty: bool, answer: str) -> None:
@@ -359,5 +332,5 @@ def test_a_rejection_by_the_gate_replaces_the_first_good_news(*, isatty: bool, a
     shown.tell_gate(lines)
     shown.tell_gate([*lines, *lines])
     shown.clear()
-    news = ["not covered", "proven          1 readiness test"] if answer == "yes" else list(rejection_lines([finding]))
+    news = ["not covered", "passed          1 readiness test"] if answer == "yes" else list(rejection_lines([finding]))
     assert screen.lines == news + ([] if isatty else ["test 2 of 2: A node is lost"])

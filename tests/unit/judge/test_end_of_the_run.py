@@ -20,7 +20,7 @@ def ended(*lines: Note | SnapshotLine) -> tuple[int, list[str]]:
 
 
 def test_a_healing_that_fails_outside_a_test_makes_the_run_dirty() -> None:
-    failure = Note("the site is DIRTY: a timer is left", unhealed=True)
+    failure = Note("the cluster is DIRTY: a timer is left", unhealed=True)
     assert ended(failure, SnapshotLine("left", differences=[])) == (7, ["site-dirty"])
 
 

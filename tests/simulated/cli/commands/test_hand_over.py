@@ -81,5 +81,5 @@ def test_a_trial_is_due_by_itself_once_the_consent_grants_it(site: LastingSite) 
     add_to_consent(site, faults=faults)
     ended = site.type(*JOB, limit=LIMIT)
     assert (ended.returncode, gaps_of(site, ended)) == (0, set()), ended.output
-    assert ended.output.count("proven: restored in") == 1
+    assert ended.output.count("passed: restored in") == 1
     assert deaths(site.truth[before:]) == []

@@ -121,7 +121,7 @@ def test_not_as_found_in_time_is_not_healed(broken: Broken) -> None:
     broken.inventory.write_text(text.replace("settle: 20 min", "settle: 1 s"), encoding="utf-8")
     code, _, err = broken.heal()
     assert code == 7
-    assert "the site is DIRTY" in err
+    assert "the cluster is DIRTY" in err
     assert broken.open() == [broken.run]
     broken.inventory.write_text(text, encoding="utf-8")
     assert broken.heal()[0] == 0

@@ -77,7 +77,7 @@ def test_an_idle_job_warns_of_a_token_that_expires(shell: Shell, log: Path) -> N
 def test_the_log_names_an_active_fault_and_an_aborted_job_heals(shell: Shell, log: Path, number: int) -> None:
     register = Path(shell.environment["PVEHA_STATE"], "open")
     run = begin(shell, f"{RUN} -k power_loss_of_one_node", log)
-    while b"broken: " not in log.read_bytes():
+    while b"now: power cut" not in log.read_bytes():
         assert run.poll() is None, log.read_text()
         time.sleep(0.01)
     assert list(register.rglob("*.json"))

@@ -50,7 +50,7 @@ def test_an_update_takes_one_node_and_days_later_only_those_that_are_due(shop):
     assert shop.type("update", "--node", "pve1", "--wait", "1 min", "--", *TOUCH, healthy=True) == 0, shop.output
     assert shop.states == ["done", "waiting", "waiting"]
     assert "update site.yml '--wait=1 min' --reports=reports --continue -- touch" in shop.output
-    assert not re.search(r"\d passed|\d tests? not selected|proven +update of", shop.output)
+    assert not re.search(r"\d passed.* in [\d.]+s|\d tests? not selected|passed +update of", shop.output)
     assert shop.type("update", "--continue", "--if-due", "--", *TOUCH, healthy=True) == 0, shop.output
     assert shop.states == ["done", "done", "current"]
     for words in (("--plan",), ("--", *TOUCH)):

@@ -108,7 +108,7 @@ def test_tests_that_nobody_asked_for_are_no_blemish() -> None:
 
 def test_the_scope_is_that_of_the_site_if_its_other_runs_are_known() -> None:
     assert [fact[:2] for fact in summary(quick_run()).scope] == [
-        ("Tests", "1 proven"),
+        ("Tests", "1 passed"),
         ("Nodes tested", "1 of 3"),
         ("Production", "no crash, 2 live migrations"),
     ]
@@ -181,7 +181,7 @@ def test_a_missed_objective_is_proven_nowhere_even_if_it_is_only_a_warning() -> 
         dict(junit.properties(read_test(test), simulated=True))[junit.RESULT],
         short.results[0].word,
     }
-    assert (said, short.scope[0].value) == ({results.OPEN}, "1 not proven yet")
+    assert (said, short.scope[0].value) == ({results.OPEN}, "1 not passed yet")
 
 
 def test_no_classic_test_has_passed_if_none_ran() -> None:
@@ -477,7 +477,7 @@ def test_the_page_for_the_ticket() -> None:
     assert "\n\nThe test “power loss” failed. " in text
     assert "- Change ticket: CHG-7\n" in text
     assert r"mail\|\<b\>\*x\*" in text
-    assert "## What does that cover?\n\n- Tests: 1 proven, 1 failed.\n" in text
+    assert "## What does that cover?\n\n- Tests: 1 passed, 1 failed.\n" in text
     assert f"## What do I do next?\n\n- {MEASURES['recovery_time'].remedy}.\n" in text
 
 
@@ -509,7 +509,7 @@ def test_a_stopped_run_names_one_next_step() -> None:
 def test_the_last_screen_says_what_only_an_earlier_run_has_proven() -> None:
     row = results.ResultRow("Failover and failback", results.PROVEN, note=results.BY_EARLIER_RUN)
     rows, *_ = last_screen.measured(replace(summary(quick_run()), results=(row,)))
-    assert [line.text for line in rows.lines] == ["proven  Failover and failback: by an earlier run"]
+    assert [line.text for line in rows.lines] == ["passed  Failover and failback: by an earlier run"]
 
 
 @pytest.mark.parametrize(("first", "is_told"), [("rejected", False), ("inconclusive", True)])

@@ -38,7 +38,7 @@ def test_the_summary_is_short_and_ends_with_the_verdict() -> None:
         "Run with --pveha-scope all.",
         "repaired by the run: pve3 was switched on; vm:100 was moved (and 3 like it)",
         "",
-        "Tests                    1 proven, 1 failed",
+        "Tests                    1 passed, 1 failed",
         "",
         "what went wrong, and what to do:",
         "  Power loss: mail is lost. Find it.",
@@ -91,7 +91,7 @@ def test_the_progress_line_uses_the_whole_terminal(monkeypatch: pytest.MonkeyPat
 def test_details_have_a_line_for_each_test() -> None:
     """With -v, each test has a line, followed by its worst figures."""
     lines = detail_lines(read_verdict(samples.run()[0]))
-    assert lines[0].split(maxsplit=1) == ["PROVEN", f"{samples.TITLE} [crm-master]"]
+    assert lines[0].split(maxsplit=1) == ["PASSED", f"{samples.TITLE} [crm-master]"]
     assert lines[1].strip().endswith("3 min 12 s (± 1.2 s), objective at most 4 min; the worst of 6")
     assert "  not applicable: A lost OSD costs no acknowledged write.: the inventory has no ceph block" in lines
     assert not any("The site is healthy" in line for line in lines)
@@ -266,7 +266,7 @@ def test_a_step_is_not_counted_as_a_test_but_its_failure_is_told() -> None:
     verdict["tests"][2] |= samples.ended(samples.found("vm:105 is lost", remedy="find it"))
     summary = summarise(StoredRun.read(verdict, environment))
     assert summary.sentence == "The step “moving production off pve1” failed. mail is lost."
-    assert (summary.scope[0].value, ending(summary)[-1].style) == ("1 proven", "red")
+    assert (summary.scope[0].value, ending(summary)[-1].style) == ("1 passed", "red")
 
 
 def test_every_difference_of_a_dirty_site_is_named() -> None:

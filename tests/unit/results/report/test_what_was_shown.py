@@ -93,10 +93,10 @@ def test_guests_that_did_not_move_have_one_result_in_every_place() -> None:
     said = {
         of_test(read_test(test)).text,
         in_junit[junit.RESULT],
-        line[:16].strip().lower(),
         summary.results[0].word,
     }
     assert (test["verdict"], in_junit[junit.PROPERTY], said) == ("accepted", "accepted", {results.OPEN})
+    assert line.startswith("  NOT PASSED YET")
     assert summary.sentence == "Nothing failed, and one of the four applicable classic tests is proven on pve2."
 
 

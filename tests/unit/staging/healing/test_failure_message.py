@@ -13,7 +13,7 @@ from pytest_pveha.staging.healing.failure_message import failure_message
 from pytest_pveha.terms.placement import Placement
 from tests.support.fake_site import fake_site
 
-FAILED = "the site is DIRTY: f1 could not be undone."
+FAILED = "the cluster is DIRTY: f1 could not be undone."
 OFFLINE = "These nodes are offline: pve1."
 
 
@@ -62,5 +62,5 @@ def test_a_silent_cluster_does_not_hide_the_failure(monkeypatch: pytest.MonkeyPa
 
 def test_several_failures_call_the_site_dirty_once() -> None:
     observer = Observer(fake_site(), lambda kind, data: None)
-    told = failure_message([FAILED, "the site is DIRTY: vm:9100 is still there."], observer, None)
+    told = failure_message([FAILED, "the cluster is DIRTY: vm:9100 is still there."], observer, None)
     assert told == f"{FAILED} Also, vm:9100 is still there."
