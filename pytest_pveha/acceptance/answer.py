@@ -45,11 +45,11 @@ def owners_answer(status: Status) -> Answer | None:
 
 
 def signed_times(status: Status) -> dict[str, int]:
-    """Return each proven guest's name with the seconds within which the record says that it is back."""
+    """Return each proven guest's id with the seconds within which the record says that it is back."""
     seconds = {}
     for guest in status.of(Kind.GUEST):
         if guest.state is State.PROVEN and guest.id in status.evidence.answers:
-            seconds[guest.label] = ceil(status.evidence.answers[guest.id].forecast.latest)
+            seconds[guest.id] = ceil(status.evidence.answers[guest.id].forecast.latest)
     return seconds
 
 

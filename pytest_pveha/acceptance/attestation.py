@@ -1,4 +1,4 @@
-"""The sentences above the signatures: scope, method, versions, and until when they hold."""
+"""The sentences above the signatures: the verdict, versions, what other proofs stand in, and until when they hold."""
 
 from __future__ import annotations
 
@@ -6,12 +6,11 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_pveha.acceptance.boots import timed_in
 from pytest_pveha.acceptance.counting.expiry import is_loss
-from pytest_pveha.acceptance.model import Requirement, Status
+from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory.power import controls
 from pytest_pveha.results.history.software import PROXMOX
-from pytest_pveha.results.report.answer import unseen_needs, unseen_services
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.lists import listed
@@ -19,17 +18,14 @@ from pytest_pveha.terms.watched_packages import Proofs
 
 
 def attestation(status: Status) -> str:
-    """Return the sentences above the signatures: whether the cluster is accepted, its versions, and what is proven."""
+    """Return the sentences above the signatures. They refer to page one, and add only what that doesn't say."""
     cluster, versions = cluster_of(status.evidence), _versions(status)
-    if failed := [requirement.label for requirement in status.having(State.FAILED)]:
-        return f"I attest that {cluster} is not accepted. {versions} What failed: {listed(failed, 8)}."
+    if status.having(State.FAILED):
+        return f"I attest that {cluster} is not accepted. {versions}"
     if status.is_complete:
-        return words.joined(
-            f"I attest that {cluster} is accepted.", versions, *_what_is_proven(status), *closing(status)
-        )
-    return words.joined(
-        f"I attest that the acceptance of {cluster} is not complete.", versions, *_what_is_proven(status)
-    )
+        accepted = f"I attest that {cluster} is accepted, with the results and limits on this page."
+        return words.joined(accepted, versions, *_not_seen(status), *closing(status))
+    return words.joined(f"I attest that the acceptance of {cluster} is not complete.", versions, *_not_seen(status))
 
 
 def cluster_of(site: Evidence) -> str:
@@ -45,40 +41,18 @@ def closing(status: Status) -> Iterator[str]:
     if first_day not in (None, str(status.evidence.today)):
         yield f"The oldest exception was given on {first_day}."
     yield f"This acceptance is valid until {status.until}."
-    yield "The acceptance ends earlier if a node is updated, added or removed, or if a tested setting changes."
+    yield "It ends earlier if a node is updated, added or removed, or if a tested setting changes."
 
 
-def _what_is_proven(status: Status) -> Iterator[str]:
-    """Yield the sentences about what is proven: classic tests, nodes, and then guests."""
-    nodes, guests = status.of(Kind.NODE), status.of(Kind.GUEST)
-    yield f"It has passed {_share(status.of(Kind.TEST), 'applicable classic test')}."
-    yield from status.evidence.undescribed.values()
-    proven_nodes = sum(node.state is State.PROVEN for node in nodes)
-    if proven_nodes:
-        yield f"It has survived the loss of {_share(nodes, 'node')}{' in turn' if proven_nodes > 1 else ''}."
-        yield "That includes the CRM master." if status.master_loss else "The loss of the CRM master isn't proven."
-        yield from who_stood_for_whom({node.id: node.software_by for node in nodes})
-        if unbooted := [node.label for node in nodes if node.software_by and node.why]:
-            yield f"A fault that shows only when {' or '.join(unbooted)} shuts down or boots may have gone unnoticed."
-        if untried := _with_untried_bmc(status):
-            yield f"A power cut by the BMC isn't proven for {listed(untried, 8)}."
-    else:
-        yield "It isn't proven to survive the loss of a node."
-    if any(result.on_test_guests for result in status.evidence.fresh):
-        yield "The tests measured test guests."
-    proven_guests = [guest for guest in guests if guest.state is State.PROVEN]
-    if proven_guests:
-        yield f"It would bring back {_share(guests, 'HA guest')} within the RTO."
-        yield "That is a forecast from each guest's measured boot, for a node that stays off."
-        yield "It covers no service that was added after that boot."
-        yield from _seen_less(status, proven_guests)
-    elif guests:
-        yield "No HA guest is proven to return within the RTO."
-    else:
-        yield "No guest is under HA, so no guest's return is proven."
-    # of a proven guest, ``why`` names the limits of its proof
-    if limited := [guest.label for guest in proven_guests if guest.why]:
-        yield f"For {listed(limited, 8)}, the time counts only to the first sign of life, such as a ping."
+def _not_seen(status: Status) -> Iterator[str]:
+    """Yield the sentences about the proven nodes and guests whose proof is an older one, or that of another."""
+    nodes = status.of(Kind.NODE)
+    yield from _who_stood_for_whom({node.id: node.software_by for node in nodes})
+    if unbooted := [node.label for node in nodes if node.software_by and node.why]:
+        yield f"A fault that shows only when {' or '.join(unbooted)} shuts down or boots may have gone unnoticed."
+    if untried := _with_untried_bmc(status):
+        yield f"A power cut by the BMC isn't proven for {listed(untried, 8)}."
+    proven_guests = [guest for guest in status.of(Kind.GUEST) if guest.state is State.PROVEN]
     if older := [guest.label for guest in proven_guests if _was_timed_before_an_update(status.evidence, guest.id)]:
         yield f"We haven't seen {listed(older, 8)} boot on the present software."
 
@@ -108,23 +82,7 @@ def _was_timed_before_an_update(site: Evidence, sid: str) -> bool:
     return run is not None and bool(site.versions.updates_since(run.versions, Proofs.FAILOVER))
 
 
-def _seen_less(status: Status, proven_guests: Sequence[Requirement]) -> Iterator[str]:
-    """Yield the caveats for the guests whose boot wasn't timed until all their services were back, or never alone."""
-    labels, never_alone = [], []
-    for guest in proven_guests:
-        answer = status.evidence.answers.get(guest.id)
-        boot = answer.forecast.boot if answer else None
-        if answer is None or not answer.forecast.shows_services:
-            labels.append(guest.label)
-        if boot is not None and boot.had_its_neighbours:
-            never_alone.append(guest.label)
-    if labels:
-        yield unseen_services(labels, len(proven_guests), 8)
-    if never_alone:
-        yield unseen_needs(never_alone, 8)
-
-
-def who_stood_for_whom(software_by: Mapping[str, Sequence[str]]) -> Iterator[str]:
+def _who_stood_for_whom(software_by: Mapping[str, Sequence[str]]) -> Iterator[str]:
     """Yield the sentences about the nodes that weren't lost on their present software."""
     stood_for: dict[tuple[str, ...], list[str]] = {}
     for node, others in software_by.items():
@@ -132,16 +90,6 @@ def who_stood_for_whom(software_by: Mapping[str, Sequence[str]]) -> Iterator[str
             stood_for.setdefault(tuple(others), []).append(node)
     for others, nodes in stood_for.items():
         yield f"On the present software, the loss of {listed(others)} stands for that of {listed(nodes)}."
-
-
-def _share(requirements: Sequence[Requirement], noun: str) -> str:
-    """Return how many of the requirements are proven, such as "2 of 3 nodes" or "both nodes"."""
-    proven, total = sum(requirement.state is State.PROVEN for requirement in requirements), len(requirements)
-    if not proven:
-        return f"no {noun}"
-    if proven < total:
-        return f"{proven} of {total} {noun}s"
-    return {1: f"the one {noun}", 2: f"both {noun}s"}.get(total, f"all {total} {noun}s")
 
 
 def _versions(status: Status) -> str:

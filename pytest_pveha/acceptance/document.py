@@ -10,7 +10,7 @@ from enum import Enum
 from typing import Any, Final
 
 from pytest_pveha.acceptance import standby, untested
-from pytest_pveha.acceptance.page_one import about_backups, grantor, limit, page_one, word
+from pytest_pveha.acceptance.page_one import grantor, limit, page_one, slower_restore, word
 from pytest_pveha.acceptance.rows import (
     ClassicRow,
     ConsentRow,
@@ -22,6 +22,7 @@ from pytest_pveha.acceptance.rows import (
     RunRow,
     WarningRow,
 )
+from pytest_pveha.acceptance.signed_page import fit_on_page_one, signed_page
 from pytest_pveha.acceptance.stored import same_id
 from pytest_pveha.acceptance.warnings import by_code
 from pytest_pveha.judge import naming
@@ -31,7 +32,7 @@ from pytest_pveha.logbook.evidence.sshsig import NAMESPACE
 from pytest_pveha.results.history.software import PACKAGE, PROXMOX
 from pytest_pveha.results.report import badges, come_back, results, stalls
 from pytest_pveha.results.report.summary import Summary
-from pytest_pveha.terms import words
+from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.come_back import QUESTION
 from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
 from pytest_pveha.terms.lists import abridged, listed
@@ -47,6 +48,8 @@ WITHOUT_HA: Final = "Guests without HA"
 NODE_TIMES: Final = "Each node's times"
 NOT_TESTED: Final = "What wasn't tested"
 WHO_ALLOWED: Final = "Who allowed the faults"
+ALL_STEPS: Final = "All next steps"
+OPTIONAL: Final = "Further questions, which the acceptance doesn't need"
 SINCE_THE_LAST: Final = "Since the last record"
 HOW_TO_CHECK: Final = "How to check this record"
 FACTS: Final = {"Fact": 16, "Value": 84}
@@ -54,6 +57,7 @@ FACTS: Final = {"Fact": 16, "Value": 84}
 
 _SOFTWARE: Final = (PROXMOX, "kernel", *(PACKAGE + name for name in ("pve-ha-manager", "corosync", "ceph-osd")))
 _OF_NODES: Final = {"power-cut": "Power cut", "network-loss": "Network loss", "reboot": "Clean reboot"}
+_DAY: Final = 86400
 _MOST_NAMED: Final = 4
 _MOST_CHANGES: Final = 8
 _IN_A_ROW: Final = 12
@@ -81,6 +85,9 @@ class AcceptanceDocument:
     """Page one, and the tables behind it."""
 
     summary: Summary
+    """With all its steps, as the terminal shows it."""
+    first: Summary
+    """What page one keeps of that."""
     attestation: str
     """The sentence above the signatures."""
     signers: Mapping[str, str]
@@ -91,13 +98,16 @@ class AcceptanceDocument:
 def document(record: Record, *, grouped: bool) -> AcceptanceDocument:
     """Return the record in words. With ``grouped``, the targets of a test share a row where they fared alike."""
     record = _printable(record)
+    summary = page_one(record)
     all_tables = (
         _since_the_last(record),
+        _basis(record),
         *_guests(record),
         *_exceptions(record, grouped),
         _without_proof(record.completeness),
         *_tested(record, grouped),
         *_untested(record, grouped),
+        _questions(record),
         *_background(record, grouped),
         _consents(record),
         _about(record),
@@ -105,16 +115,16 @@ def document(record: Record, *, grouped: bool) -> AcceptanceDocument:
     )
     names = {guest.id: guest.name for guest in record.completeness.of(Kind.GUEST) if guest.name != guest.id}
     names |= {**come_back.names(record.forecasts), **record.guests}
-    tables = []
+    tables = [_all_steps(summary.all_steps)]  # its commands need the guests' bare ids
     for table in all_tables:
         rows = [[words.named(cell, names) for cell in row] for row in table.rows]
-        if rows:
-            tables.append(replace(table, rows=rows))
+        tables.append(replace(table, rows=rows))
     return AcceptanceDocument(
-        summary=page_one(record),
+        summary=summary,
+        first=signed_page(summary, record),
         attestation=record.completeness.attestation,
         signers={"Tested by": record.operator or "", "For the cluster's owner": record.approver or ""},
-        tables=tables,
+        tables=[table for table in tables if table.rows],
     )
 
 
@@ -129,6 +139,28 @@ def _printable(value: Any) -> Any:
     if isinstance(value, Enum):
         return value
     return words.clean(re.sub("`([^`]+)`", r"“\1”", value) if isinstance(value, str) else value)
+
+
+def _all_steps(steps: Sequence[NextStep]) -> RecordTable:
+    """Return a row for each step and each command, unless page one has them all."""
+    rows = []
+    if not fit_on_page_one(steps):
+        for number, step in enumerate(steps, start=1):
+            rows += [[str(number), step.text], *(["", command] for command in step.commands)]
+    return RecordTable(ALL_STEPS, {"Step": 7, "What to do": 93}, rows, background=True, whole=True)
+
+
+def _basis(record: Record) -> RecordTable:
+    """Return what was measured for the time that page one promises."""
+    answer, rows = record.answer, []
+    if answer is not None and answer.within is not None:
+        rows = [[durations.length(answer.within), answer.basis]]
+    return RecordTable("How the promised time is calculated", FACTS, rows, background=True, whole=True)
+
+
+def _questions(record: Record) -> RecordTable:
+    rows = [[question.name, question.word, question.note] for question in record.questions]
+    return RecordTable(OPTIONAL, {"Question": 27, RESULT: 14, "Why": 59}, rows)
 
 
 def _since_the_last(record: Record) -> RecordTable:
@@ -367,9 +399,17 @@ def _classic(record: Record, row: ClassicRow) -> list[str]:
         measured = _lines(f"down for {row.felt.figure}", f"back {claim.figure} after its node")
     if row.test_guests or (claim and claim.test_guest):
         measured = _lines(measured, "with test guests")
-    measured = _lines(measured, *about_backups(row))
+    measured = _lines(measured, slower_restore(row), _oldest_backup(row))
     result = _lines(results.word_of_classic(row, record.completeness), words.short(row.note or row.checked))
     return [row.name, result, objective, measured, _when(row)]
+
+
+def _oldest_backup(row: ClassicRow) -> str:
+    oldest = row.oldest_backup
+    if oldest is None:
+        return ""
+    days = int((oldest.low or 0.0) // _DAY)
+    return f"The oldest backup, of {oldest.subject}, was {f'{days} days' if days > 1 else oldest.figure} old."
 
 
 def _node_times(record: Record) -> RecordTable:
@@ -380,7 +420,7 @@ def _node_times(record: Record) -> RecordTable:
         proofs = [proof for proof in record.proofs if proof.kind is Kind.TEST and tested.node in proof.targets]
         times = [_time_in_test(test, proofs, tested.older_times) for test in _OF_NODES]
         stood_for = f"software by {' and '.join(tested.software_by)}" if tested.software_by else ""
-        rows.append([tested.node, _lines(results.word(states[tested.node]), stood_for), *times, _when(tested)])
+        rows.append([tested.node, _lines(states[tested.node], stood_for), *times, _when(tested)])
     columns = {"Node": 13, RESULT: 14, **dict.fromkeys(_OF_NODES.values(), 18), "Date and run": 19}
     return RecordTable(NODE_TIMES, columns, rows, background=True)
 

@@ -162,7 +162,7 @@ def rendered(site: Path, record: Record) -> dict[str, bytes]:
     template = templates().get_template("acceptance.html.j2")
     ungrouped = document(record, grouped=False)
     page = template.render(
-        page=ungrouped, first=ungrouped.summary, notes_title=BEFORE_YOU_SIGN, footer=footer, simulated=SIMULATED
+        page=ungrouped, first=ungrouped.first, notes_title=BEFORE_YOU_SIGN, footer=footer, simulated=SIMULATED
     )
     sources = sorted({run.folder for run in record.runs} | {outage.folder for outage in record.incidents})
     sums = "".join(f"{digest(site / name / MANIFEST)}  ../../{name}/{MANIFEST}\n" for name in sources)

@@ -100,9 +100,8 @@ def site_row(status: Status) -> SiteStatus:
 def _acceptance(status: Status) -> AcceptanceState:
     answer = owners_answer(status)
     open_text = still_open(Completeness(criteria(status), (), ""))
-    return AcceptanceState(
-        status.verdict, status.is_complete, words.clean(answer.lead if answer else ""), words.clean(open_text)
-    )
+    lead, within = (answer.lead, answer.within) if answer else ("", None)
+    return AcceptanceState(status.verdict, status.is_complete, words.clean(lead), words.clean(open_text), within)
 
 
 def _due(status: Status) -> tuple[DueFaults, ...]:

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import Final
 
 from pytest_pveha.acceptance import standby
-from pytest_pveha.acceptance.attestation import who_stood_for_whom
 from pytest_pveha.acceptance.model import READY
 from pytest_pveha.acceptance.rows import ClassicRow, ConsentRow, Incident, Record, ResultRow
-from pytest_pveha.acceptance.warnings import by_code
 from pytest_pveha.judge import naming
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.judge.stored_tests import JudgedTest
@@ -24,7 +21,6 @@ from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.verdicts import QUALIFIERS, Outcome, is_test
 
-_DAY: Final = 86400
 
 
 def page_one(record: Record) -> summary.Summary:
@@ -34,7 +30,6 @@ def page_one(record: Record) -> summary.Summary:
     reasons = [] if is_accepted else causes(map(_as_test, record.results), names)
     applicable = [row for row in record.classic if row.verdict is not Outcome.NOT_APPLICABLE]
     left_out = [row for row in record.classic if row not in applicable and row.id not in record.undescribed]
-    answers = [results.ResultRow(question.name, question.word, note=question.note) for question in record.questions]
     return summary.Summary(
         subject=f"Acceptance of {'a standby' if record.standby else 'high availability'}: {record.site}",
         simulated=record.simulated,
@@ -45,13 +40,12 @@ def page_one(record: Record) -> summary.Summary:
         left_out=words.joined(*record.undescribed.values(), summary.left_out(left_out)),
         timeline=summary.timeline(record.classic, names, record.answer),
         causes=tuple(reasons),
-        steps=(_sign(record),) if progress.is_complete else progress.steps,
-        notes=tuple(words.named(note, names.guests, with_ids=False) for note in _notes(record, names)),
+        steps=(NextStep(f"{how_to_sign(record)} {summary.when_to_repeat(progress)}", ()),) if progress.is_complete else progress.steps,
+        notes=tuple(words.named(note, names.guests, with_ids=False) for note in _notes(record)),
         facts=_facts(record),
         is_interim=is_accepted and not progress.is_complete,
         answer=record.answer,
         acceptance=summary.still_open(progress),
-        questions=tuple(answers),
     )
 
 
@@ -95,33 +89,17 @@ def limit(value: float | None, unit: str) -> str:
 
 
 def _classic(record: Record, row: ClassicRow, names: GuestNames) -> results.ResultRow:
-    """Return a classic test's row, with a note that says whose figure it shows."""
     result = results.of_classic(row, record.completeness)
-    if not result.measured:
-        return result
-    note = words.joined(_whose_figure(record, row), *about_backups(row))
-    return replace(result, note=words.joined(words.named(note, names.guests, with_ids=False), result.note))
+    slower = words.named(slower_restore(row), names.guests, with_ids=False)
+    return replace(result, note=words.joined(slower, result.note))
 
 
-def _whose_figure(record: Record, row: ClassicRow) -> str:
-    """Return a sentence that names the figure's production guest, and its target if it is the worst of several."""
-    claim, guests = row.claim, []
-    if claim and words.GUEST.fullmatch(claim.subject) and claim.subject not in record.test_guest_ids:
-        guests = [claim.subject]
-    proofs = [proof for proof in record.proofs if (proof.kind, proof.requirement) == (Kind.TEST, row.id)]
-    if len(proofs) < 2 or proofs[0].claim != claim:
-        return f"This is the figure of {guests[0]}." if guests else ""
-    worst = ", ".join(dict.fromkeys([*guests, *proofs[0].targets]))
-    return f"This is the worst of {len(proofs)} results ({worst})."
-
-
-def about_backups(row: ClassicRow) -> Iterator[str]:
-    """Yield the sentences that the restore's row has beside its time."""
-    if slower := row.slower_before:
-        yield f"The restore of {slower.subject} took {slower.figure}, and wasn't repeated since the cluster changed."
-    if oldest := row.oldest_backup:
-        days = int((oldest.low or 0.0) // _DAY)
-        yield f"The oldest backup, of {oldest.subject}, was {f'{days} days' if days > 1 else oldest.figure} old."
+def slower_restore(row: ClassicRow) -> str:
+    """Return the sentence about an earlier restore that took longer than the row's figure, if there is one."""
+    slower = row.slower_before
+    if slower is None:
+        return ""
+    return f"The restore of {slower.subject} took {slower.figure}, and wasn't repeated since the cluster changed."
 
 
 def _words_of_tests(record: Record) -> Iterator[str]:
@@ -158,7 +136,7 @@ def _scope(record: Record, classics: int, names: GuestNames) -> Iterator[scope.F
         if fact.label == scope.NODES and record.lost_as_master:
             yield scope.Fact("Lost as CRM master", listed(record.lost_as_master))
         elif fact.label == scope.NODES:
-            yield scope.Fact("Lost as CRM master", "not proven", "That failover is the slowest.")
+            yield scope.Fact("Lost as CRM master", "not proven, and that failover is the slowest")
     yield from scope.production(_harm(record), names.guests)
 
 
@@ -211,44 +189,37 @@ def _without_failure(record: Record) -> str:
     return "Nothing failed, but the acceptance is not complete."
 
 
-def _sign(record: Record) -> NextStep:
-    repeat = summary.when_to_repeat(record.completeness)
+def how_to_sign(record: Record) -> str:
     if record.unchecked:
-        return NextStep(f"To sign for the present state, write a new record once all can be checked. {repeat}", ())
+        return "To sign for the present state, write a new record once all can be checked."
     if record.continues and not record.continues.needs_signature:
-        return NextStep(f"If you have signed an earlier record, file this one with it. {repeat}", ())
-    return NextStep(f"Sign this record. {repeat}", ())
+        return "If you have signed an earlier record, file this one with it."
+    return "Sign this record."
 
 
-def _notes(record: Record, names: GuestNames) -> Iterator[str]:
+def _notes(record: Record) -> Iterator[str]:
     """Yield what a signer must know. The tables behind page one have each item."""
     yield from record.unchecked
     if record.standby:
         yield record.standby.unproven
-    yield from _why_unprovable(record.completeness)[: summary.MOST_CAUSES]
+    yield from _why_excepted(record.completeness)[: summary.MOST_CAUSES]
     if stale := [row.node for row in record.tested_nodes if row.stale]:
         yield f"The last test of {listed(stale)} no longer counts."
-    yield from who_stood_for_whom({row.node: row.software_by for row in record.tested_nodes})
     if record.unseen_nodes:
         yield f"No run has seen {listed(record.unseen_nodes)}."
     yield from _named_history(record)
     yield from _counted_history(record)
-    exceptions = (record.earlier_rejections, record.relaxed, record.lowered, record.waivers, record.unusable)
-    if not any(exceptions) and record.completeness.is_complete:
-        where = "In the runs at hand, no" if record.unchecked else "No"
-        yield f"{where} test was rejected earlier or waived, and no requirement was eased. Every run is intact."
-    groups = by_code(record.warnings)
-    main = [summary.warning(group[0].headline, [row.subject for row in group], names) for group in groups]
-    yield from summary.warning_notes(main, len(groups))
+    if record.warnings:
+        yield f"The following pages have {counted(len(record.warnings), 'warning')}. Warnings don't change the result."
 
 
-def _why_unprovable(progress: Completeness) -> list[str]:
-    """Return a line for each reason for which requirements are unprovable or excepted, with their names."""
+def _why_excepted(progress: Completeness) -> list[str]:
+    """Return a line for each reason for which the signer accepts requirements without proof, with their names."""
     names_by_reason: dict[str, list[str]] = {}
     for requirement in progress.requirements:
-        if requirement.state in (State.UNPROVABLE, State.EXCEPTED):
-            names_by_reason.setdefault(requirement.why, []).append(requirement.name)
-    return [f"{listed(names)}: {why}" for why, names in names_by_reason.items()]
+        if requirement.state is State.EXCEPTED:
+            names_by_reason.setdefault(words.first_sentences(requirement.why, 0), []).append(requirement.name)
+    return [f"No proof for {listed(names)}: {why}" for why, names in names_by_reason.items()]
 
 
 def _named_history(record: Record) -> Iterator[str]:

@@ -21,9 +21,8 @@ from reportlab.pdfbase import pdfmetrics, ttfonts
 
 from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, FACTS, RESULT, SIMULATED, AcceptanceDocument, RecordTable
 from pytest_pveha.results.report import picture, results
-from pytest_pveha.results.report.summary import COVERS, NEXT, OPTIONAL, Summary
+from pytest_pveha.results.report.summary import COVERS, NEXT, Summary
 from pytest_pveha.terms import words
-from pytest_pveha.terms.completeness import NextStep
 
 MOST_PAGES: Final = 4
 """Each full page of the tables that are never shortened comes on top."""
@@ -38,7 +37,7 @@ _SHORT: Final = 6
 """A table with so few rows, such as that of the classic tests, isn't treated as background."""
 _FONT, _BOLD = "Vera", "VeraBd"
 _SYSTEM_FONT: Final = "DejaVuSans.ttf"
-_BODY, _NOTE = 8.0, 7.0
+_BODY, _NOTE = 9.0, 8.0
 _SIZE, _PADDING = 7.0, 2
 _TABLE_FRAME: Final = 53
 """The height of a table's title, head and last line."""
@@ -121,15 +120,15 @@ def _laid_out(document: AcceptanceDocument, footer: str, counts: Sequence[int]) 
 
 def _first_page(document: AcceptanceDocument) -> list[Any]:
     """Return the flowables of page one, down to a line for each signature."""
-    summary = document.summary
+    summary = document.first
     facts = " · ".join(f"{name}: {text}" for name, text in summary.facts.items())
     page = []
     if summary.simulated:
         page.append(_text(SIMULATED, _BODY, _OPEN, bold=True, spaceAfter=4))
-    page += [_text(summary.subject, 10, bold=True), _text(words.short(facts, 400), _NOTE, _SOFT)]
+    page += [_text(summary.subject, 10, bold=True), _text(facts, _NOTE, _SOFT)]
     page += [*_answer(summary), *_failover(summary), *_measured(summary), *_scope(summary)]
     page += [_heading(NEXT), *_next(summary), *_notes(summary)]
-    page.append(_text(document.attestation, _BODY, spaceBefore=8))
+    page.append(_text(document.attestation, _BODY, spaceBefore=12))
     # a line to write on above each label; the odd columns are gaps
     lines = [("LINEABOVE", (column, 0), (column, 0), 0.6, _INK) for column in (0, 2, 4)]
     for role, name in document.signers.items():
@@ -145,7 +144,8 @@ def _answer(summary: Summary) -> Iterator[Any]:
         yield platypus.Spacer(0, 7)
         for sentence in re.split(r"(?<=\.) ", summary.answer.lead):
             yield _text(sentence, 13, bold=True)
-        yield _text(words.joined(summary.answer.basis, summary.answer.limits), _BODY, spaceBefore=3)
+        yield _text(summary.answer.basis, _BODY, spaceBefore=3)
+        yield from _bullets(summary.limits)
     size = 13 if summary.answer else 20
     yield _text(summary.title, size, _colour(summary.word), bold=True, spaceBefore=7, spaceAfter=1)
     yield _text(summary.explanation, 9.5)
@@ -166,7 +166,7 @@ def _measured(summary: Summary) -> Iterator[Any]:
         rows.append([_text(row.name, _BODY), _text(row.word, _BODY, _colour(row.word), bold=True), figure])
     if rows:
         yield _heading("What was measured")
-        yield _grid(rows, (25, 15, 60), 1.5, _RULED)
+        yield _grid(rows, (28, 17, 55), 1.5, _RULED)
     yield from _small(summary.left_out)
 
 
@@ -176,24 +176,24 @@ def _scope(summary: Summary) -> Iterator[Any]:
         rows.append([_text(fact.heading, _BODY), [_text(fact.value, _BODY, bold=True), *_small(fact.note)]])
     if rows:
         yield _heading(COVERS)
-        yield _grid(rows, (25, 75), 1.5, _RULED)
+        yield _grid(rows, (28, 72), 1.5, _RULED)
 
 
 def _next(summary: Summary) -> Iterator[Any]:
-    steps = [*(NextStep(words.joined(*pair), ()) for pair in summary.remedies()), *summary.steps]
-    for number, step in enumerate(steps, start=1):
-        bullet, indent = (f"{number}.", 14) if steps[1:] else (None, 0)
+    for number, step in enumerate(summary.steps, start=1):
+        bullet, indent = (f"{number}.", 14) if summary.steps[1:] else (None, 0)
         yield _text(step.text, _BODY, bulletText=bullet, bulletFontSize=_BODY, leftIndent=indent, spaceBefore=1)
         yield from (_text(command, _BODY, bold=True, leftIndent=26, spaceBefore=1) for command in step.commands)
 
 
 def _notes(summary: Summary) -> Iterator[Any]:
-    questions = [words.joined(f"{row.name}: {row.word}.", row.note) for row in summary.questions]
-    for title, notes in ((BEFORE_YOU_SIGN, summary.notes), (OPTIONAL, questions)):
-        if notes:
-            yield _heading(title)
-        for note in notes:
-            yield _text(words.short(note, 320), _NOTE, bulletText="•", bulletFontSize=_NOTE, leftIndent=9)
+    if summary.notes:
+        yield _heading(BEFORE_YOU_SIGN)
+        yield from _bullets(summary.notes)
+
+
+def _bullets(texts: Sequence[str]) -> list[Any]:
+    return [_text(text, _BODY, bulletText="•", bulletFontSize=_BODY, leftIndent=9) for text in texts]
 
 
 class _Failover(platypus.Flowable):  # type: ignore[misc]
@@ -238,11 +238,11 @@ class _Failover(platypus.Flowable):  # type: ignore[misc]
 
 
 def _small(text: str) -> list[Any]:
-    return [_text(words.short(text, 320), _NOTE, _SOFT)] if text else []
+    return [_text(text, _NOTE, _SOFT)] if text else []
 
 
 def _heading(title: str) -> Any:
-    return _text(title, 9.5, bold=True, spaceBefore=7, spaceAfter=2)
+    return _text(title, 10, bold=True, spaceBefore=9, spaceAfter=2)
 
 
 def _table(table: RecordTable, rows: Sequence[Sequence[str]], size: float, padding: float) -> Any:

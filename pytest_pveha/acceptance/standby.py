@@ -13,7 +13,6 @@ from pytest_pveha.acceptance.takeovers import GuestInDrill, guest_in_drill
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.logbook.kinds import TakeoverTurn
-from pytest_pveha.results.report import results
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.counts import counted
@@ -79,7 +78,7 @@ def rows(record: Record) -> Iterator[list[str]]:
     for row in record.standby.guests:
         when = f"{row.day} {row.run}" if row.run else ""
         guest = f"{row.guest}\ntier {row.tier}"
-        yield [guest, results.word(states[row.guest]), _figure(row.rpo), _figure(row.rto), _checked(row), when]
+        yield [guest, states[row.guest], _figure(row.rpo), _figure(row.rto), _checked(row), when]
 
 
 def _checked(row: StandbyGuest) -> str:

@@ -14,12 +14,6 @@ from tests.oracle.records import Line, seconds_of
 from tests.oracle.violation import Violation
 
 _TIME = r"((?:[\d.]+ (?:h|min|s)\b ?)+)"
-_SHARE = r"(?:the (one)|(both)|all (\d+)|(\d+) of (\d+))"
-_ATTESTED = {
-    "test": f"It has passed {_SHARE} applicable classic test",
-    "node": f"It has survived the loss of {_SHARE} node",
-    "guest": f"It would bring back {_SHARE} HA guest",
-}
 _UNSETTLED = ("not proven yet", "can't be proven here", "failed")
 _HARMS = {"crashes": "crash", "restarts": "clean restart", "migrations": "live migration"}
 
@@ -77,7 +71,7 @@ def _plain(markup: str) -> str:
 
 
 def _counts(record: _Record) -> Iterator[str]:
-    """Each "3 of 4", "both" and "all" is that of the requirements."""
+    """Each "3 of 4" is that of the requirements."""
     shares = {
         r"(\d+) of (\d+) classic tests? must still be proven": record.share("test", *_UNSETTLED),
         r"Nodes tested (\d+) of (\d+)": record.share("node", "proven", "failed"),
@@ -86,12 +80,6 @@ def _counts(record: _Record) -> Iterator[str]:
     for pattern, share in shares.items():
         if (said := re.search(pattern, record.text)) and (int(said[1]), int(said[2])) != share:
             yield f"The rows have {share}, and page one says: {said[0]}"
-    for kind, pattern in _ATTESTED.items():
-        if said := re.search(pattern, record.text):
-            one, both, every, some, total = said.groups()
-            count = 1 if one else 2 if both else int(every or some)
-            if (count, int(total or count)) != record.share(kind, "proven"):
-                yield f"The rows have {record.share(kind, 'proven')}, and the attestation says: {said[0]}"
     proven, total = record.share("guest", "proven")
     said = re.search(r"If a node fails, (?:(\d+) of )?your (\d+) HA guests are", record.text)
     if said and (int(said[1] or said[2]) > proven or int(said[2]) != total):
@@ -104,12 +92,13 @@ def _counts(record: _Record) -> Iterator[str]:
 
 def _boots(record: _Record) -> Iterator[str]:
     """The longest failover and boot cover all that was measured, and "each guest" leaves none out."""
-    if said := re.search(rf"until HA restarted a (?:test )?guest \(up to {_TIME}\)", record.text):
+    basis = _plain(record.table("How the promised time is calculated")) or record.text
+    if said := re.search(rf"until HA restarted a (?:test )?guest \(up to {_TIME}\)", basis):
         failovers = (record.stored["come_back"] or {}).get("failovers", {})
         longest = max((timed["high"] for timed in failovers.values()), default=0)
         if seconds_of(said[1]) < longest:
             yield f"A failover took {longest} s, and page one says: {said[0]}"
-    said = re.search(rf"\) and (the boot of [^(]*|each guest's boot )\(up to {_TIME}(?:, for (.*?))?\)\.", record.text)
+    said = re.search(rf"\) and (the boot of [^(]*|each guest's boot )\(up to {_TIME}(?:, for (.*?))?\)\.", basis)
     if not said:
         return
     longest = max(guest["boot"]["high"] for guest in record.booted)
@@ -134,7 +123,7 @@ def _chart(record: _Record) -> Iterator[str]:
 
 
 def _worst_figures(record: _Record) -> Iterator[str]:
-    """A proven classic test shows the worst figure of its proofs, and says how many there are."""
+    """A proven classic test shows the worst figure of its proofs."""
     for row in record.stored["classic"]:
         shown = _plain(record.top.partition(f'<span class="first-name">{row["name"]}</span>')[2].partition("</li>")[0])
         claim = row["claim"]
@@ -144,8 +133,6 @@ def _worst_figures(record: _Record) -> Iterator[str]:
         alike = [proof["claim"] for proof in proofs if (proof["claim"] or {}).get("measure") == claim["measure"]]
         if worse := [other["high"] for other in alike if (other["high"] or 0) > claim["high"]]:
             yield f"{row['name']} has proofs with {worse}, and shows {claim['high']}."
-        if (said := re.search(r"the worst of (\d+) results", shown)) and int(said[1]) != len(proofs):
-            yield f"{row['name']} has {len(proofs)} proofs, and page one says: {said[0]}"
         said = re.search(f"(?:back after|restored in|writes stalled for) {_TIME}", shown)
         rounding = 1 if claim["high"] < 3600 else 60
         if said and not claim["low"] - rounding <= seconds_of(said[1]) <= claim["high"] + rounding:

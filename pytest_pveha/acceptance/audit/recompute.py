@@ -126,6 +126,8 @@ def _compare(folder: Path, site: Path, inputs: RecordInputs, result: Recomputati
             result.says("inputs", f"{row.objective} was relaxed after the last run, from {row.old} to {row.new}")
     summary = document(record, grouped=True).summary
     result.says("answer", summary.answer.lead if summary.answer else summary.sentence)
+    if summary.answer and summary.answer.limits:
+        result.says("limits", summary.answer.limits)
     result.says("attests", record.completeness.attestation)
     result.says("verdict", f"{summary.title}, computed for {inputs.at.date()}: {record.verdict}")
 

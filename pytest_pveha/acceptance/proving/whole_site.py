@@ -78,7 +78,7 @@ def _objected(requirement: Requirement, objections: Sequence[Objection]) -> Requ
         return requirement
     by_code = {objection.finding.code: objection.finding for objection in failures or objections}
     findings = list(by_code.values())[:3]
-    why = words.joined(*(words.as_sentence(words.short(finding.text, 240)) for finding in findings))
+    why = words.joined(*(words.as_sentence(words.first_sentences(finding.text, 240)) for finding in findings))
     remedy = words.joined(*dict.fromkeys(words.as_sentence(finding.remedy) for finding in findings))
     if failures:
         return requirement.lacking(gaps.CHECK_FAILS(why, remedy, causes=sorted(by_code)))

@@ -31,7 +31,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 def run(options: argparse.Namespace) -> int:
     """Read the site, and write the draft of its runbook, unless an edited file is in its place."""
     from pytest_pveha import extensions
-    from pytest_pveha.acceptance.answer import signed_times
     from pytest_pveha.acceptance.status import read_status
     from pytest_pveha.cli.runbook.draft import draft
     from pytest_pveha.clock import LiveClock
@@ -49,9 +48,9 @@ def run(options: argparse.Namespace) -> int:
     _refuse_taken(path)
     past = history(options.reports, inventory.name, inventory.model.cluster.name, simulated=inventory.simulated)
     inventory = with_found_guests(inventory)
-    signed = signed_times(read_status(options.reports, inventory, None, LiveClock().utc()))
+    status = read_status(options.reports, inventory, None, LiveClock().utc())
     with visited(inventory, probes=False) as site:
-        content = draft(inventory, site, past, signed)
+        content = draft(inventory, site, past, status)
     _refuse_taken(path)  # somebody may have saved it meanwhile
     try:
         rewrite(path, content)

@@ -76,7 +76,7 @@ def table(standings: list[SiteStatus], now: datetime) -> list[str]:
 
 def _row(site: SiteStatus, now: datetime) -> tuple[str, ...]:
     """Return the site's cells: name, acceptance, last test, due date and trend."""
-    from pytest_pveha.results.overview.index import changes, when_due
+    from pytest_pveha.results.overview.index import when_due
     from pytest_pveha.results.report.badges import of_run
 
     acceptance, last_test = "unknown", "none"
@@ -90,4 +90,16 @@ def _row(site: SiteStatus, now: datetime) -> tuple[str, ...]:
     if site.declared.simulated:
         acceptance += " (simulated)"
     signs = "".join(of_run(run.verdict).sign for run in site.tested)
-    return site.declared.site, acceptance, last_test, when_due(site, now), "  ".join([signs, *changes(site)[:1]])
+    return site.declared.site, acceptance, last_test, when_due(site, now), f"{signs}  {_recovery(site)}"
+
+
+def _recovery(site: SiteStatus) -> str:
+    """Return the time that the record promises. Without one, return the last test's figures, and say so."""
+    from pytest_pveha.results.overview.index import changes
+    from pytest_pveha.results.report.key_figures import NODE_LOSS
+    from pytest_pveha.terms.durations import length
+
+    if site.acceptance and site.acceptance.within and not site.open_run:
+        return f"{NODE_LOSS}: within {length(site.acceptance.within)}"
+    recoveries = [figure for figure in changes(site) if figure.startswith("Recovery")]
+    return f"{'; '.join(recoveries)} (measured, not promised)" if recoveries else ""

@@ -6,12 +6,15 @@ import hashlib
 import math
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from shlex import quote
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
+from pytest_pveha.acceptance.answer import owners_answer, signed_times
+from pytest_pveha.acceptance.model import Status
 from pytest_pveha.cli.runbook import standby, ways_out
 from pytest_pveha.cli.runbook.by_hand import moves
 from pytest_pveha.errors import SiteError, UsageError, printable
@@ -23,9 +26,11 @@ from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.passes import one_pass
 from pytest_pveha.readiness.organisation import GAP, date_of
 from pytest_pveha.results.history import History, samples
+from pytest_pveha.results.report import stalls
 from pytest_pveha.run.forecast import timing
 from pytest_pveha.run.forecast.track_record import measured
-from pytest_pveha.run.forecast.what_if import WhatIf, what_if
+from pytest_pveha.run.forecast.what_if import FailureRow, WhatIf, what_if
+from pytest_pveha.run.forecast.words import sentences
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.durations import length, limit, span
 
@@ -38,8 +43,8 @@ class _Code(str):
     __slots__ = ()
 
 
-def draft(inventory: InventoryFile, site: Site, past: History, signed: Mapping[str, int]) -> bytes:
-    """Read the site, and return its runbook as Markdown. ``signed`` has the record's seconds for each proven guest.
+def draft(inventory: InventoryFile, site: Site, past: History, status: Status) -> bytes:
+    """Read the site, and return its runbook as Markdown. ``status`` gives the times that the record signs.
 
     Raises:
         SiteError: the cluster doesn't respond, or isn't whole.
@@ -57,6 +62,9 @@ def draft(inventory: InventoryFile, site: Site, past: History, signed: Mapping[s
         forecast = what_if(site, measured(past))
         fenced = partial(timing.fenced, noticed=state.ring.settles)
         latest = _latest_start(forecast, fenced(master=True))
+        answer = owners_answer(status)
+        signed = signed_times(status) if answer and answer.within else {}
+        names = {guest.id: guest.name for guest in status.requirements}
         template = _templates().get_template("runbook.md.j2")
         text = template.render(
             model=model,
@@ -75,9 +83,25 @@ def draft(inventory: InventoryFile, site: Site, past: History, signed: Mapping[s
             reset=length(ha_timers.RESET),
             took=partial(took, past),
             samples=samples,
-            signed={guest: length(signed[guest]) for guest in sorted(signed, key=lambda guest: -signed[guest])},
+            signed=[(names[sid], length(signed[sid])) for sid in sorted(signed, key=lambda sid: -signed[sid])],
+            answer=answer,
+            with_signed_times=partial(with_signed_times, signed),
+            stalled=stalls.in_short([stall for run in status.evidence.fresh_runs for stall in run.verdict.stalls]),
         )
     return _with_checksum(text.encode())
+
+
+def with_signed_times(signed: Mapping[str, int], row: FailureRow) -> list[str]:
+    """Return the row's sentences. A guest with a signed time responds within that, whatever the forecast guesses."""
+    guests = []
+    for guest in row.guests:
+        if guest.sid in signed and guest.starts:
+            earliest, _ = guest.starts
+            guests.append(replace(guest, responds=(min(earliest, signed[guest.sid]), signed[guest.sid])))
+        else:
+            guests.append(guest)
+    guessed = sentences(row.guests)
+    return [*(sentence for sentence in row.sentences if sentence not in guessed), *sentences(guests)]
 
 
 def _of_standby(inventory: InventoryFile, site: Site, past: History) -> str:

@@ -71,6 +71,8 @@ class AcceptanceState:
     is_complete: bool
     answer: str
     still_open: str
+    within: float | None = None
+    """The seconds that the answer promises."""
 
     @property
     def badge(self) -> Badge:

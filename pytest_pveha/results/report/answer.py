@@ -24,6 +24,8 @@ from pytest_pveha.terms.ha_timers import LOCKS_ANEW
 from pytest_pveha.terms.lists import listed
 
 _MOST_NAMED: Final = 3
+_MOST_LIMITED: Final = 8
+"""How many proven guests a sentence names whose time holds only in part."""
 _LONGEST_DETAILS: Final = 240
 _NO_PROMISE: Final = "Until that is corrected, we can't promise how soon your guests are back."
 _SLOW_PHASES: Final = {
@@ -257,9 +259,10 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
     yield from _without_ha(site)
     if asking := _asking_for_guests_without_ha(site, proven):
         yield f"The services of {listed(asking, _MOST_NAMED)} ask for a guest without HA, and may not work without it."
+    yield from _conditions(site, proven)
     yield from _untested_nodes(site)
     if by_agent := [guest.name for guest in proven if guest.only_agent]:
-        yield f"For {listed(by_agent, _MOST_NAMED)}, “back” means only a first sign of life, such as a ping."
+        yield f"For {listed(by_agent, _MOST_LIMITED)}, “back” means only a first sign of life, such as a ping."
     if unseen := _never_seen_starting(site, proven):
         yield f"We never saw {listed(unseen, _MOST_NAMED)} start, so a slow hook script or device would add time."
     longest = max(guest.seconds for guest in proven) + LOCKS_ANEW
@@ -268,16 +271,28 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
     if names := [guest.name for guest in proven if guest.sid in with_fewer and not guest.boot.had_its_neighbours]:
         yield f"{listed(names, _MOST_NAMED)} booted with fewer guests than HA may start at once, and may be slower."
     if never_alone := [guest.name for guest in proven if guest.boot.had_its_neighbours]:
-        yield unseen_needs(never_alone, _MOST_NAMED)
+        yield unseen_needs(never_alone, _MOST_LIMITED)
     with_all_services = {guest.sid for guest in site.forecasts if guest.shows_services}
     if seen_less := [guest.name for guest in proven if guest.sid not in with_all_services]:
-        yield unseen_services(seen_less, len(proven), _MOST_NAMED)
+        yield unseen_services(seen_less, len(proven), _MOST_LIMITED)
+
+
+def _conditions(site: KnownSite, proven: Sequence[_Proven]) -> Iterator[str]:
+    """Yield a sentence for the guests whose time needs a machine outside the cluster, and one for HA's rules."""
+    names = {guest.sid: guest.name for guest in proven}
+    forecasts = [guest for guest in site.forecasts if guest.sid in names]
+    if needing := [guest for guest in forecasts if guest.outlook.outside_needs]:
+        machines = sorted(set[str]().union(*(guest.outlook.outside_needs for guest in needing)))
+        who = listed([names[guest.sid] for guest in needing], _MOST_LIMITED)
+        yield f"For {who}, the time holds only while {listed(machines, _MOST_LIMITED)} can be reached."
+    if apart := [names[guest.sid] for guest in forecasts if guest.needs.guests and guest.needs.gives_up]:
+        yield f"For {listed(apart, _MOST_LIMITED)}, the time holds only while HA keeps needed guests on other nodes."
 
 
 def unseen_needs(names: Sequence[str], most: int) -> str:
     """Return the caveat for guests that we only saw restart."""
     seen = f"We saw {listed(names, most)} boot only beside running guests"
-    return f"{seen}. The time may not hold if those fail too."
+    return f"{seen}, so the time may not hold if those fail too."
 
 
 def unseen_services(names: Sequence[str], proven: int, most: int) -> str:
@@ -336,7 +351,7 @@ def _why_late(test: JudgedTest, names: GuestNames) -> str:
         return _SLOW_PHASES.get(phase, "")
     if cause.code == "recovery_time":
         return "The test didn't see why."
-    return words.joined(names.sentence(cause.headline), names.sentence(words.short(cause.details, _LONGEST_DETAILS)))
+    return words.joined(names.sentence(cause.headline), names.sentence(words.first_sentences(cause.details, _LONGEST_DETAILS)))
 
 
 def _too_slow(site: KnownSite, failed: Sequence[AcceptanceCriterion]) -> Answer | None:
@@ -371,11 +386,11 @@ def _failure(site: KnownSite) -> Answer:
         first, names = guests[0], listed([guest.name for guest in guests], _MOST_NAMED)
         lead = f"If a node fails, {names} would not come back as promised."
         why = first.why if len(guests) == 1 else f"{first.name}: {first.why}"
-        return Answer(lead, words.short(why, 2 * _LONGEST_DETAILS) if first.why else "")
+        return Answer(lead, words.first_sentences(why, 2 * _LONGEST_DETAILS) if first.why else "")
     if reasons := causes(site.failed_tests, site.names):
         return Answer(reasons[0].sentence, limits=_NO_PROMISE)
     failed = next(need for need in site.needs if need.state is State.FAILED)
-    why = words.short(failed.why, 2 * _LONGEST_DETAILS)
+    why = words.first_sentences(failed.why, 2 * _LONGEST_DETAILS)
     if failed.kind is Kind.OTHER and failed.id.startswith("test"):  # steps and checks have other ids
         lead = f"The test {failed.label} failed in an earlier run, and that still counts against the acceptance."
         return Answer(lead, why, "If that test was wrong, correct and repeat it, or waive it in the inventory.")

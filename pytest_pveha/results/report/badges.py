@@ -9,6 +9,7 @@ from typing import Final
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.results.report import results
 from pytest_pveha.terms import words
+from pytest_pveha.terms.completeness import State
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,8 +49,8 @@ _ANSWERS: Final = {
 
 def badge(result: str) -> Badge:
     """Return the badge of a stored verdict, or of one of the five words."""
-    if result == results.EXCEPTED:
-        return replace(badge(results.OPEN), text=results.EXCEPTED)
+    if result in (State.EXCEPTED, State.UNPROVABLE):
+        return replace(badge(results.OPEN), text=result)
     return next(known for known in _RESULTS if known.text == results.word(result))
 
 

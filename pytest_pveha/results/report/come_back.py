@@ -14,7 +14,7 @@ from pytest_pveha.results.report import results
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.terms import words
 from pytest_pveha.terms.come_back import ONLY_AGENT, may_lack_memory
-from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind
+from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 from pytest_pveha.terms.crashed_disks import mount_wait
 from pytest_pveha.terms.durations import length, limit, span
 from pytest_pveha.terms.lists import listed, named_ports
@@ -31,7 +31,7 @@ _WORST_FIRST: Final = (
     Outcome.NOT_APPLICABLE,
     Outcome.ACCEPTED,
 )
-_RESULTS: Final = (results.FAILED, results.UNCLEAR, results.OPEN, results.EXCEPTED, results.NO_RESULT, results.PROVEN)
+_RESULTS: Final = (results.FAILED, results.UNCLEAR, results.OPEN, State.UNPROVABLE, results.EXCEPTED, results.NO_RESULT, results.PROVEN)
 _LATE: Final = {InTime.NO: "Its RTO would be missed.", InTime.MAYBE: "Its RTO may be missed."}
 _BOOTS: Final = {
     Timed.RESTART: "It booted in {time} (run {run}).",
@@ -76,9 +76,9 @@ def rows(
     table = []
     for guest in sorted(forecasts, key=lambda guest: _WORST_FIRST.index(guest.outcome)):
         need = needs_without_row.pop(guest.sid, None)
-        table.append(_row(guest, results.word(need.state) if need else word(guest)))
+        table.append(_row(guest, need.state if need else word(guest)))
     for need in needs_without_row.values():  # those that are left have no forecast
-        table.append(ComeBackRow(need.id, f"{results.word(need.state)}\n{need.why}".rstrip(), seen="nothing"))
+        table.append(ComeBackRow(need.id, f"{need.state}\n{need.why}".rstrip(), seen="nothing"))
     table = [row._replace(rto=limit(limits[row.guest])) if row.guest in limits else row for row in table]
     # the first line of a result is its word, such as "proven"
     return sorted(table, key=lambda row: _RESULTS.index(row.result.partition("\n")[0]))
@@ -121,7 +121,7 @@ def _row(guest: GuestRecovery, result_word: str) -> ComeBackRow:
         return ComeBackRow(guest.sid, f"{results.NO_RESULT}\n{why}", nodes="none")
     needs_earlier_runs = result_word == results.PROVEN and word(guest) != results.PROVEN
     reasons = ["Earlier runs have proven the rest."] if needs_earlier_runs else _reasons(guest)
-    result = "\n".join([result_word, *reasons])
+    result = "\n".join([result_word, *dict.fromkeys(reasons)])
     nodes = " or ".join(guest.outlook.nodes) or "none"
     if not guest.outlook.restarts:
         return ComeBackRow(guest.sid, result, expected="stays down", nodes=nodes)

@@ -49,7 +49,7 @@ from pytest_pveha.results.report.key_figures import key_figures
 from pytest_pveha.results.report.single_test import details, has_details
 from pytest_pveha.results.report.statements import Statement, further, statements
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.summary import COVERS, NEXT, NOTHING_NEXT, OPTIONAL, summarise
+from pytest_pveha.results.report.summary import COVERS, NEXT, NOTHING_NEXT, summarise
 from pytest_pveha.results.report.trend_chart import trend_chart
 from pytest_pveha.results.report.watched_update import steps, updated_nodes
 from pytest_pveha.terms import durations, words
@@ -100,7 +100,7 @@ def templates() -> Environment:
         keep_trailing_newline=True,
     )
     environment.globals |= {"badge_of": badge, "bar_of": bar, "failover_of": failover, "trend_of": trend_chart}
-    environment.globals |= {"COVERS": COVERS, "NEXT": NEXT, "NOTHING_NEXT": NOTHING_NEXT, "OPTIONAL": OPTIONAL}
+    environment.globals |= {"COVERS": COVERS, "NEXT": NEXT, "NOTHING_NEXT": NOTHING_NEXT}
     return environment
 
 

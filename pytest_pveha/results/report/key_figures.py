@@ -19,6 +19,8 @@ from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.pytest_ids import target_of
 from pytest_pveha.terms.updates import UPDATE
 
+NODE_LOSS: Final = "Recovery after losing a node"
+
 _RECOVERY: Final = ("recovery_time", "downtime")
 _TWICE: Final = ("runs_on_two_nodes", "double_runs", "overlaps")
 _OTHER_NODE: Final = re.compile(r"others?-\d")
@@ -76,7 +78,7 @@ def _measured(verdict: Verdict, names: Mapping[str, str]) -> Iterator[KeyFigure]
     else:
         of_other_nodes = [test for test in tests if _OTHER_NODE.match(target_of(test.id))]
         of_master = [test for test in tests if target_of(test.id).startswith("crm-master")]
-        yield _slowest("Recovery after losing a node", "recovery_time", of_other_nodes, names)
+        yield _slowest(NODE_LOSS, "recovery_time", of_other_nodes, names)
         yield _slowest("Recovery after losing the CRM master", "recovery_time", of_master, names)
     # a warning's long downtime, as after a reset of the whole site, must not hide one that fails
     without_warnings = [_without_warnings(test) for test in tests]

@@ -215,7 +215,7 @@ def of_classic(row: ClassicTest, progress: Completeness | None) -> ResultRow:
         if is_overruled and result_word == PROVEN and row.verdict is not Outcome.ACCEPTED:
             note = BY_EARLIER_RUN
         elif is_overruled or failed_without_figure:
-            note = words.short(requirement.why, _LONGEST_WHY)
+            note = words.first_sentences(requirement.why, _LONGEST_WHY)
     return _result(row.name, result_word, claim, row.felt, note)
 
 

@@ -37,7 +37,6 @@ from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, GATE, RUN, Outcome, i
 COVERS: Final = "What does that cover?"
 NEXT: Final = "What do I do next?"
 NOTHING_NEXT: Final = "This run leaves nothing to do."
-OPTIONAL: Final = "Further questions, which the acceptance doesn't need"
 MOST_CAUSES: Final = 3
 """How many causes page one has."""
 
@@ -96,8 +95,8 @@ class Summary:
     """How far the site's acceptance has come and what is left open, as far as the sentence doesn't say it."""
     record: str = ""
     """A run's link to its record."""
-    questions: tuple[ResultRow, ...] = ()
-    """A record's answers that inform the signer, and decide nothing."""
+    limits: tuple[str, ...] = ()
+    """The answer's limits as a list, on a record's first page."""
     change: BeforeAndAfter | None = None
 
     @property
@@ -121,6 +120,11 @@ class Summary:
     def headline(self) -> str:
         """Title and sentence, for places that have one line."""
         return f"{self.title}. {self.sentence}"
+
+    @property
+    def all_steps(self) -> list[NextStep]:
+        """The causes with their remedies, and then the steps."""
+        return [*(NextStep(words.joined(*pair), ()) for pair in self.remedies()), *self.steps]
 
     def remedies(self) -> Iterator[tuple[str, str]]:
         """Yield pairs of cause and remedy for page one. A cause is empty if the main sentence already states it."""
@@ -457,23 +461,17 @@ def _notes(run: StoredRun, names: GuestNames) -> Iterator[str]:
     if owner and not verdict.is_accepted:
         yield f"The findings go to {owner}."
     warned = warnings(verdict, names.guests)
-    main = [warning(group.headline, group.subjects, names) for group in main_warnings(warned)]
-    yield from warning_notes(main, len(warned))
+    shown = main_warnings(warned)[:MOST_CAUSES]
+    yield from (f"Warning: {_warning(group.headline, group.subjects, names)}" for group in shown)
+    if more := len(warned) - len(shown):
+        yield f"The following pages have {counted(more, 'more warning')}. Warnings don't change the result."
 
 
-def warning(headline: str, subjects: Sequence[str], names: GuestNames) -> str:
+def _warning(headline: str, subjects: Sequence[str], names: GuestNames) -> str:
     """Return the headline of the first subject's warning, and a sentence that names the other subjects."""
-    first = words.short(names.sentence(headline), 200)
+    first = words.first_sentences(names.sentence(headline), 200)
     others = [subject for subject in dict.fromkeys(subjects) if subject and subject != subjects[0]]
     return words.joined(first, names.sentence(f"there is a similar one for {listed(others)}") if others else "")
-
-
-def warning_notes(main: Sequence[str], count: int) -> Iterator[str]:
-    """Yield the first of the main warnings, and how many of all are left."""
-    shown = main[:MOST_CAUSES]
-    yield from (f"Warning: {text}" for text in shown)
-    if more := count - len(shown):
-        yield f"The following pages have {counted(more, 'more warning')}. Warnings don't change the result."
 
 
 def _facts(verdict: Verdict, environment: Environment) -> dict[str, str]:

@@ -13,7 +13,7 @@ from pytest_pveha.results.report.causes import VerdictReason
 from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.gaps import gaps
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.summary import OPTIONAL, Summary, summarise
+from pytest_pveha.results.report.summary import Summary, summarise
 from pytest_pveha.results.report.warnings import main_warnings, warnings
 from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.completeness import NextStep
@@ -69,8 +69,6 @@ def notes(run: StoredRun, *, brief: bool) -> list[Styled]:
 def page_one(summary: Summary) -> list[Styled]:
     """Return what was measured, what that covers, and the causes with their remedies."""
     lines = [*_results(summary.results)]
-    if summary.questions:
-        lines += [Styled(""), Styled(f"{OPTIONAL}:"), *_results(summary.questions)[1:]]  # without its empty line
     if summary.scope:
         lines.append(Styled(""))
     for fact in summary.scope:

@@ -50,9 +50,9 @@ def test_the_record_names_a_guest_that_has_not_booted_since_an_update(
 ) -> None:
     for node in NODES:
         turn(restarted, node, software=software(package))
-    attestation = restarted.combined().completeness.attestation
-    assert "both HA guests" in attestation
-    assert ("We haven't seen web boot" in attestation) is is_named
+    completeness = restarted.combined().completeness
+    assert completeness.count(Kind.GUEST) == (2, 2)
+    assert ("We haven't seen web boot" in completeness.attestation) is is_named
 
 
 def test_a_run_that_reused_a_boot_does_not_prevent_its_renewal(restarted: Lab) -> None:

@@ -10,6 +10,7 @@ import pytest
 
 from pytest_pveha import __version__
 from pytest_pveha.acceptance.advice import after_run
+from pytest_pveha.acceptance.document import document
 from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.repetition import DueRun, due_run
 from pytest_pveha.clock import LiveClock
@@ -136,19 +137,12 @@ def test_it_is_complete_once_every_node_has_had_its_turn(lab: Lab) -> None:
     assert (finish(lab).is_complete, finish(lab).steps, due(lab, "pve1")) == (True, (), DueRun())
 
 
-def test_the_signer_attests_scope_method_versions_and_end(lab: Lab) -> None:
+def test_the_signer_attests_page_one_versions_and_end(lab: Lab) -> None:
     team = {"runbook": "r.md", "acknowledged_by": "a", "acknowledged_on": "2026-01-01", "on_call": "b"}
     lab.blocks["organisation"] = team
     turns(lab, **answers(web=booted(20, 20, ended=False)))
     sentence = finish(lab).attestation
-    parts = (
-        "simulated cluster lab",
-        "Proxmox VE 9.1.9",
-        "all 3 nodes",
-        "both HA guests",
-        "test guests",
-        "For web, the time",
-    )
+    parts = ("simulated cluster lab", "limits on this page", "Proxmox VE 9.1.9")
     assert [part for part in (*parts, "until 2026-03-31") if part not in sentence] == []
     assert max(len(part.split()) for part in sentence.split(". ")) <= 20
     unchecked = finish(lab, unchecked=["No route."]).attestation
@@ -187,7 +181,7 @@ def test_only_a_positive_answer_proves_a_guest(lab: Lab, web: dict[str, Any], st
 def test_the_signer_names_the_guests_that_never_booted_alone(lab: Lab) -> None:
     turns(lab, **answers(db=booted(20, 20, lacked_alone=[])))
     caveat = unseen_needs(["web"], 8)
-    assert (caveat in lab.record()["answer"]["limits"], caveat in finish(lab).attestation) == (True, True)
+    assert caveat in document(lab.combined(), grouped=True).first.limits
 
 
 def test_no_guest_is_proven_by_a_sum_without_a_measured_failover(lab: Lab) -> None:

@@ -58,7 +58,6 @@ def test_page_one_has_what_is_signed(folder: Path) -> None:
     wanted = [
         "9.1.9",
         "Accepted",
-        "at most 10 min",
         "2 min 27 s",
         "fenced: 2 min",
         "from 2 min to 10 min",
@@ -66,6 +65,7 @@ def test_page_one_has_what_is_signed(folder: Path) -> None:
     ]
     wanted += [checksum, f"{MARKUP} [U+674E]", *(one.name for one in CLASSICS)]
     assert [text for text in wanted if text not in first] == []
+    assert "at most 10 min" in " ".join(pages((folder / "acceptance.pdf").read_bytes())[1:])
     assert "&lt;img" in (page := (folder / "acceptance.html").read_text())
     assert "<img" not in page
 

@@ -68,8 +68,9 @@ def test_the_restore_names_its_guest_and_the_oldest_backup(lab: Lab) -> None:
     record = lab.combined()
     (row,) = (row for row in record.classic if row.id == "restore")
     assert (row.claim.subject, row.oldest_backup.subject, row.oldest_backup.high) == ("vm:102", "vm:101", 40 * DAY)
-    (shown,) = document(record, grouped=True).summary.results
-    assert re.findall(r"vm:\d+|40 days", shown.note) == ["vm:102", "vm:101", "40 days"]
+    (classics,) = (table for table in document(record, grouped=True).tables if "six classic" in table.title)
+    (figure,) = (cells[3] for cells in classics.rows if cells[0] == row.name)
+    assert re.findall(r"vm:\d+|40 days", figure) == ["vm:102", "vm:101", "40 days"]
 
 
 @pytest.mark.parametrize(("earlier", "is_shown"), [(800, True), (30, False)])
@@ -77,7 +78,7 @@ def test_a_renewal_keeps_showing_a_slower_restore(lab: Lab, earlier: float, is_s
     restore(lab, "vm:101", took=earlier)
     restore(lab, "vm:102", pve={"pve1": "9.2.1"})
     (shown,) = document(lab.combined(), grouped=True).summary.results
-    assert (shown.claim.high, "vm:102" in shown.note, "13 min 20 s" in shown.note) == (40, True, is_shown)
+    assert (shown.claim.high, shown.claim.subject, "13 min 20 s" in shown.note) == (40, "vm:102", is_shown)
 
 
 def test_each_subject_keeps_its_newest_warning(lab: Lab) -> None:
@@ -85,8 +86,7 @@ def test_each_subject_keeps_its_newest_warning(lab: Lab) -> None:
         restore(lab, guest, days=40)
     record = lab.combined()
     assert {row.subject: row.run for row in record.warnings} == {"vm:101": "r3", "vm:102": "r2"}
-    (note,) = (note for note in document(record, grouped=True).summary.notes if note.startswith("Warning"))
-    assert set(re.findall(r"vm:\d+", note)) == {"vm:101", "vm:102"}
+    assert " 2 warnings." in document(record, grouped=True).first.notes[-1]
 
 
 def test_the_pdf_names_every_subject_of_a_warning(lab: Lab) -> None:

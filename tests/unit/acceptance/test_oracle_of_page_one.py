@@ -55,10 +55,7 @@ def test_it_notices_figures_and_counts_that_leave_something_out(lab: Lab) -> Non
         (PAGE, ">db</text>", ">mail</text>", UNTRUE),
         (PAGE, "<strong>1 of 2</strong>", "<strong>2 of 2</strong>", UNTRUE),
         (PAGE, "<strong>3 of 3</strong>", "<strong>2 of 3</strong>", UNTRUE),
-        (PAGE, "bring back 1 of 2 HA", "bring back both HA", UNTRUE),
-        (PAGE, "loss of all 3 nodes", "loss of all 4 nodes", UNTRUE),
         (PAGE, "web is back", "your 2 HA guests are back", UNTRUE),
-        (PAGE, "the worst of 3 results", "the worst of 4 results", UNTRUE),
         (PAGE, "back after 2 min 27 s", "back after 2 min 7 s", UNTRUE),
         (PAGE, "6 live migrations", "2 live migrations", UNTRUE),
     ]

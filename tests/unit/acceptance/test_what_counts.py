@@ -312,10 +312,9 @@ def test_a_plan_advises_only_the_rest_between_the_first_proof_and_the_last(lab: 
 
 
 def test_the_signer_attests_no_outcome_of_what_was_never_tried(lab: Lab) -> None:
-    claims = ("would bring back", "has survived")
-    assert [claim for claim in claims if claim in attestation(lab.status())] == []
+    assert "is not complete" in attestation(lab.status())
     turns(lab)
-    assert all(claim in attestation(lab.status()) for claim in claims)
+    assert "is accepted" in attestation(lab.status())
 
 
 def test_a_record_that_proves_nothing_is_never_accepted(lab: Lab) -> None:
@@ -372,7 +371,7 @@ def test_the_signer_reads_that_ceph_and_backups_without_a_block_werent_tested(la
     page = document(record, grouped=True)
     for sentence in record.undescribed.values():
         assert sentence in page.summary.sentence
-        assert sentence in page.attestation
+        assert sentence in page.first.left_out
 
 
 def test_a_container_that_gets_a_probe_gets_another_turn(lab: Lab) -> None:

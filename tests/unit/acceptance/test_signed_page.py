@@ -1,0 +1,98 @@
+"""Page one of a record is short, has every limit of its promise, and loses nothing. All places give its time."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from pytest_pveha.acceptance.document import ALL_STEPS, document
+from pytest_pveha.acceptance.overview import standing
+from pytest_pveha.acceptance.pdf import pdf
+from pytest_pveha.acceptance.rows import Record
+from pytest_pveha.cli.commands.status import table
+from pytest_pveha.cli.runbook.draft import with_signed_times
+from pytest_pveha.run.forecast.node_loss import TimedOutcome
+from pytest_pveha.run.forecast.what_if import FailureRow
+from pytest_pveha.run.forecast.words import sentences
+from pytest_pveha.terms.come_back import QUESTION
+from pytest_pveha.terms.completeness import NextStep, State
+from tests.unit.acceptance.conftest import NOW, Lab
+from tests.unit.acceptance.test_completeness import UNTIMED, answers, booted, spared, turn, turns
+from tests.unit.acceptance.test_files import pages
+
+__all__ = ["spared"]
+
+MOST_WORDS = 450
+"""Of the whole sheet: with the picture's labels, the banner of a simulation, the signatures and the footer."""
+
+
+def printed(record: Record) -> tuple[str, str]:
+    """Return the text of page one, and that of the other pages."""
+    first, *rest = pages(pdf(document(record, grouped=True), ""))
+    return first, " ".join(rest)
+
+
+def count_words(text: str) -> int:
+    return sum(any(map(str.isalnum, word)) for word in text.split())
+
+
+def test_an_accepted_page_is_short_and_has_each_limit_once(lab: Lab) -> None:
+    turns(lab, **answers(web=booted(20, 20, ended=False)))
+    record = lab.combined()
+    first, rest = printed(record)
+    assert count_words(first) <= MOST_WORDS
+    limits = ["first sign of life", "up to 6 min 5 s", "may start later", "only beside running", "after a crash"]
+    assert [first.count(text) for text in (*limits, record.completeness.until)] == [1] * 6
+    moved = [record.answer.basis, *(question.name for question in record.questions)]
+    assert [(text in first, text in rest) for text in moved] == [(False, True)] * 4
+
+
+def test_a_rejected_page_promises_nothing_and_cuts_no_sentence(lab: Lab) -> None:
+    turns(lab, **answers(web={"result": "warning", "why": "a rule pins it " * 40, "expected": None}))
+    first, _ = printed(lab.combined())
+    assert ("promises no time" in first, "back within" in first, "…" in first) == (True, False, False)
+
+
+def test_page_one_has_three_steps_and_the_next_page_has_all(lab: Lab) -> None:
+    turn(lab, "pve1")
+    record = lab.combined()
+    commands = tuple(f"ha-manager add vm:{number}" for number in range(101, 251))
+    steps = (NextStep("Repair 0:", commands), *(NextStep(f"Repair {number}.", ()) for number in range(1, 5)))
+    record = replace(record, completeness=replace(record.completeness, steps=steps), guests={"vm:101": "db"})
+    first, rest = printed(record)
+    assert count_words(first) <= MOST_WORDS
+    assert [step.text in first for step in steps] == [True, True, True, False, False]
+    assert [text for text in (*commands, *(step.text for step in steps)) if text not in rest] == []
+    few = replace(record, completeness=replace(record.completeness, steps=steps[1:4]))
+    assert ALL_STEPS not in printed(few)[1]
+
+
+def test_page_one_and_the_guests_table_use_one_word_for_a_state(lab: Lab) -> None:
+    turns(lab, **answers(db=UNTIMED, web=UNTIMED))
+    page = document(lab.combined(), grouped=True)
+    (guests,) = (table for table in page.tables if table.title == QUESTION)
+    assert [row[1].partition("\n")[0] for row in guests.rows] == [State.UNPROVABLE] * 2
+    assert f"{State.UNPROVABLE.capitalize()}: db and web." in [fact.note for fact in page.first.scope]
+
+
+@pytest.mark.parametrize(
+    ("web", "ending"), [({}, "losing a node: within 3 min 45 s"), (booted(190, 190), "(measured, not promised)")]
+)
+def test_status_gives_the_signed_time_or_says_that_there_is_none(lab: Lab, web: dict, ending: str) -> None:
+    turns(lab, **answers(web=web))
+    _, row = table([standing(lab.reports, lab.inventory(), NOW)], NOW)
+    assert row.endswith(ending)
+
+
+def test_the_runbook_gives_a_guest_its_signed_time_and_estimates_only_the_others() -> None:
+    db, web = (
+        TimedOutcome(sid, name, "restarts", nodes=("pve2",), starts=(120, 175))
+        for sid, name in (("vm:101", "db"), ("vm:102", "web"))
+    )
+    row = FailureRow("node", "pve1", "pve1 fails", ("A disk hangs.", *sentences([db, web])), guests=(db, web))
+    assert with_signed_times({"vm:101": 368}, row) == [
+        "A disk hangs.",
+        "db restarts on pve2 and responds after 2 min to 6 min 8 s.",
+        "web restarts on pve2 in 2 min to 2 min 55 s, plus its boot.",
+    ]
