@@ -22,7 +22,6 @@ from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.verdicts import QUALIFIERS, Outcome, is_test
 
 
-
 def page_one(record: Record) -> summary.Summary:
     """Return the summary of a record whose texts are printable."""
     names = GuestNames({**come_back.names(record.forecasts), **record.guests}, record.test_guest_ids)
@@ -40,7 +39,9 @@ def page_one(record: Record) -> summary.Summary:
         left_out=words.joined(*record.undescribed.values(), summary.left_out(left_out)),
         timeline=summary.timeline(record.classic, names, record.answer),
         causes=tuple(reasons),
-        steps=(NextStep(f"{how_to_sign(record)} {summary.when_to_repeat(progress)}", ()),) if progress.is_complete else progress.steps,
+        steps=(NextStep(f"{how_to_sign(record)} {summary.when_to_repeat(progress)}", ()),)
+        if progress.is_complete
+        else progress.steps,
         notes=tuple(words.named(note, names.guests, with_ids=False) for note in _notes(record)),
         facts=_facts(record),
         is_interim=is_accepted and not progress.is_complete,

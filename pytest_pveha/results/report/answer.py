@@ -351,7 +351,9 @@ def _why_late(test: JudgedTest, names: GuestNames) -> str:
         return _SLOW_PHASES.get(phase, "")
     if cause.code == "recovery_time":
         return "The test didn't see why."
-    return words.joined(names.sentence(cause.headline), names.sentence(words.first_sentences(cause.details, _LONGEST_DETAILS)))
+    return words.joined(
+        names.sentence(cause.headline), names.sentence(words.first_sentences(cause.details, _LONGEST_DETAILS))
+    )
 
 
 def _too_slow(site: KnownSite, failed: Sequence[AcceptanceCriterion]) -> Answer | None:

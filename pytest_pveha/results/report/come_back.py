@@ -31,7 +31,15 @@ _WORST_FIRST: Final = (
     Outcome.NOT_APPLICABLE,
     Outcome.ACCEPTED,
 )
-_RESULTS: Final = (results.FAILED, results.UNCLEAR, results.OPEN, State.UNPROVABLE, results.EXCEPTED, results.NO_RESULT, results.PROVEN)
+_RESULTS: Final = (
+    results.FAILED,
+    results.UNCLEAR,
+    results.OPEN,
+    State.UNPROVABLE,
+    results.EXCEPTED,
+    results.NO_RESULT,
+    results.PROVEN,
+)
 _LATE: Final = {InTime.NO: "Its RTO would be missed.", InTime.MAYBE: "Its RTO may be missed."}
 _BOOTS: Final = {
     Timed.RESTART: "It booted in {time} (run {run}).",

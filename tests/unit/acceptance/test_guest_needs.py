@@ -109,6 +109,7 @@ def test_a_guest_that_gives_up_is_proven_only_while_a_rule_keeps_it_apart(lab: L
     assert web(lab).has_gap(gaps.GIVES_UP)
     assert command in web(lab).remedy
     assert web(lab, guests=today(kept_from=[DB])).state is State.PROVEN
+    assert "For web, the time holds only while HA" in lab.record(guests=today(kept_from=[DB]))["answer"]["limits"]
     assert web(lab, guests=today()).has_gap(gaps.GIVES_UP)
 
 
@@ -178,6 +179,7 @@ def test_after_the_proposed_line_a_restart_is_due_and_proves_the_guest(lab: Lab,
     assert due_steps(lab.status(guests=today()), [POWER], [POWER], NODES).nodes == ["pve1"]
     turns(lab, **answers(web={"boot": merged(lacking(unmet=[NAS]), restart()).to_json(), "expected": [130, 215]}))
     assert web(lab).state is State.PROVEN
+    assert f"For web, the time holds only while {NAS} can be reached." in lab.record()["answer"]["limits"]
     declare(lab)
     assert web(lab).has_gap(gaps.NEEDS_MACHINE)
 
