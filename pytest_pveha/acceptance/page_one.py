@@ -29,6 +29,7 @@ def page_one(record: Record) -> summary.Summary:
     reasons = [] if is_accepted else causes(map(_as_test, record.results), names)
     applicable = [row for row in record.classic if row.verdict is not Outcome.NOT_APPLICABLE]
     left_out = [row for row in record.classic if row not in applicable and row.id not in record.undescribed]
+    sign = NextStep(f"{how_to_sign(record)} {summary.when_to_repeat(progress)}", ())
     return summary.Summary(
         subject=f"Acceptance of {'a standby' if record.standby else 'high availability'}: {record.site}",
         simulated=record.simulated,
@@ -39,9 +40,7 @@ def page_one(record: Record) -> summary.Summary:
         left_out=words.joined(*record.undescribed.values(), summary.left_out(left_out)),
         timeline=summary.timeline(record.classic, names, record.answer),
         causes=tuple(reasons),
-        steps=(NextStep(f"{how_to_sign(record)} {summary.when_to_repeat(progress)}", ()),)
-        if progress.is_complete
-        else progress.steps,
+        steps=(sign,) if progress.is_complete else progress.steps,
         notes=tuple(words.named(note, names.guests, with_ids=False) for note in _notes(record)),
         facts=_facts(record),
         is_interim=is_accepted and not progress.is_complete,

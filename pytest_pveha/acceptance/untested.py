@@ -54,7 +54,7 @@ def rows(record: Record) -> Iterator[list[str]]:
         yield ["A boot with as many guests as HA may start at once, which may slow it down.", _whom(record, sids)]
     if not record.completeness.of(Kind.GUEST) and not record.standby:
         yield ["A VLAN that is no VNet, and that neither a guest nor test_guests.try_vlans names.", "later guests"]
-    yield ["The loss of the whole site's power, and the start of all nodes and guests after it.", "the cluster"]
+    yield ["The loss of the whole cluster's power, and the start of all nodes and guests after it.", "the cluster"]
 
 
 def _whom(record: Record, targets: Sequence[str]) -> str:

@@ -31,12 +31,14 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 def run(options: argparse.Namespace) -> int:
     """Read the site, and write the draft of its runbook, unless an edited file is in its place."""
     from pytest_pveha import extensions
+    from pytest_pveha.acceptance.answer import owners_answer, signed_times
     from pytest_pveha.acceptance.status import read_status
-    from pytest_pveha.cli.runbook.draft import draft
+    from pytest_pveha.cli.runbook.draft import Signed, draft
     from pytest_pveha.clock import LiveClock
     from pytest_pveha.inventory import load
     from pytest_pveha.readiness.organisation import GAP
     from pytest_pveha.results.history import history
+    from pytest_pveha.results.report import stalls
     from pytest_pveha.run.found_guests import with_found_guests
     from pytest_pveha.run.read_only import visited
     from pytest_pveha.whole_files import rewrite
@@ -49,8 +51,11 @@ def run(options: argparse.Namespace) -> int:
     past = history(options.reports, inventory.name, inventory.model.cluster.name, simulated=inventory.simulated)
     inventory = with_found_guests(inventory)
     status = read_status(options.reports, inventory, None, LiveClock().utc())
+    answer = owners_answer(status)
+    stall = stalls.in_short([stall for run in status.evidence.fresh_runs for stall in run.verdict.stalls])
+    signed = Signed(signed_times(status), answer.limits, stall) if answer and answer.within else Signed({}, "", stall)
     with visited(inventory, probes=False) as site:
-        content = draft(inventory, site, past, status)
+        content = draft(inventory, site, past, signed)
     _refuse_taken(path)  # somebody may have saved it meanwhile
     try:
         rewrite(path, content)

@@ -6,15 +6,13 @@ import hashlib
 import math
 import re
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from shlex import quote
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
-from pytest_pveha.acceptance.answer import owners_answer, signed_times
-from pytest_pveha.acceptance.model import Status
 from pytest_pveha.cli.runbook import standby, ways_out
 from pytest_pveha.cli.runbook.by_hand import moves
 from pytest_pveha.errors import SiteError, UsageError, printable
@@ -26,7 +24,6 @@ from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.passes import one_pass
 from pytest_pveha.readiness.organisation import GAP, date_of
 from pytest_pveha.results.history import History, samples
-from pytest_pveha.results.report import stalls
 from pytest_pveha.run.forecast import timing
 from pytest_pveha.run.forecast.track_record import measured
 from pytest_pveha.run.forecast.what_if import FailureRow, WhatIf, what_if
@@ -43,8 +40,19 @@ class _Code(str):
     __slots__ = ()
 
 
-def draft(inventory: InventoryFile, site: Site, past: History, status: Status) -> bytes:
-    """Read the site, and return its runbook as Markdown. ``status`` gives the times that the record signs.
+@dataclass(frozen=True, slots=True)
+class Signed:
+    """What the acceptance record says about the loss of a node."""
+
+    seconds: Mapping[str, int]
+    """Guest's id → the time within which it is back; empty if the record promises none."""
+    limits: str
+    stall: str
+    """The longest stall of writes in the tests, as a clause."""
+
+
+def draft(inventory: InventoryFile, site: Site, past: History, signed: Signed) -> bytes:
+    """Read the site, and return its runbook as Markdown.
 
     Raises:
         SiteError: the cluster doesn't respond, or isn't whole.
@@ -62,9 +70,6 @@ def draft(inventory: InventoryFile, site: Site, past: History, status: Status) -
         forecast = what_if(site, measured(past))
         fenced = partial(timing.fenced, noticed=state.ring.settles)
         latest = _latest_start(forecast, fenced(master=True))
-        answer = owners_answer(status)
-        signed = signed_times(status) if answer and answer.within else {}
-        names = {guest.id: guest.name for guest in status.requirements}
         template = _templates().get_template("runbook.md.j2")
         text = template.render(
             model=model,
@@ -83,10 +88,9 @@ def draft(inventory: InventoryFile, site: Site, past: History, status: Status) -
             reset=length(ha_timers.RESET),
             took=partial(took, past),
             samples=samples,
-            signed=[(names[sid], length(signed[sid])) for sid in sorted(signed, key=lambda sid: -signed[sid])],
-            answer=answer,
-            with_signed_times=partial(with_signed_times, signed),
-            stalled=stalls.in_short([stall for run in status.evidence.fresh_runs for stall in run.verdict.stalls]),
+            signed=signed,
+            length=length,
+            with_signed_times=partial(with_signed_times, signed.seconds),
         )
     return _with_checksum(text.encode())
 
