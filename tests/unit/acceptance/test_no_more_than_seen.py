@@ -117,7 +117,7 @@ def test_untested_failures_are_listed_with_their_targets(lab: Lab) -> None:
             "No trial has shown that each member carries all guests' networks alone.",
             "any node",
         ],
-        ["The loss of the whole site's power, and the start of all nodes and guests after it.", "the cluster"],
+        ["The loss of the whole cluster's power, and the start of all nodes and guests after it.", "the cluster"],
     ]
 
 
