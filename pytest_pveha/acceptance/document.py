@@ -271,7 +271,7 @@ def _failures(record: Record, grouped: bool) -> Iterator[RecordTable]:
         "What went wrong",
         {"Test": 27, RESULT: 12, "Why": 42, "Date and run": 19},
         [
-            [_tests(record, rows), word(rows[0]), _lines(rows[0].reason, rows[0].remark), _when(*rows)]
+            [_tests(record, rows), _result(rows[0]), _lines(rows[0].reason, rows[0].remark), _when(*rows)]
             for rows in _groups(not_accepted, grouped, lambda row: (row.verdict, row.code, row.remark))
         ],
     )
@@ -349,7 +349,11 @@ def _warnings(warnings: Sequence[WarningRow], grouped: bool) -> Iterator[list[st
 def _passed(record: Record, passed: list[ResultRow], grouped: bool) -> Iterator[list[str]]:
     """Yield the rows of passed tests. Those with a fault come first."""
     for rows in sorted(_groups(passed, grouped, _remark), key=lambda rows: not rows[0].targets):
-        yield [_tests(record, rows, _without_promise(rows[0])), _lines(word(rows[0]), _remark(rows[0])), _when(*rows)]
+        yield [
+            _tests(record, rows, _without_promise(rows[0])),
+            _lines(_result(rows[0]), _remark(rows[0])),
+            _when(*rows),
+        ]
 
 
 def _without_promise(row: ResultRow) -> str:
@@ -368,7 +372,7 @@ def _steps(passed: Sequence[ResultRow]) -> Iterator[list[str]]:
     names = [naming.name(f"{step}[{listed(nodes)}]") for step, nodes in nodes_by_step.items()]
     if names:
         newest_first = sorted(passed, key=lambda row: row.at or "", reverse=True)
-        yield [f"The steps around the tests passed: {'; '.join(names)}.", results.PROVEN, _when(*newest_first)]
+        yield [f"The steps around the tests passed: {'; '.join(names)}.", results.PASSED, _when(*newest_first)]
 
 
 def _untested(record: Record, grouped: bool) -> Iterator[RecordTable]:
@@ -400,8 +404,14 @@ def _classic(record: Record, row: ClassicRow) -> list[str]:
     if row.test_guests or (claim and claim.test_guest):
         measured = _lines(measured, "with test guests")
     measured = _lines(measured, slower_restore(row), _oldest_backup(row))
-    result = _lines(results.word_of_classic(row, record.completeness), words.short(row.note or row.checked))
-    return [row.name, result, objective, measured, _when(row)]
+    result = results.for_a_test(results.word_of_classic(row, record.completeness))
+    return [
+        row.name,
+        _lines(result, words.first_sentences(row.note or row.checked, 160)),
+        objective,
+        measured,
+        _when(row),
+    ]
 
 
 def _oldest_backup(row: ClassicRow) -> str:
@@ -505,6 +515,10 @@ def _test(record: Record, test: str, targets: Sequence[str] = (), title: str = "
 
 def _role(test: str) -> str:
     return naming.target(test) if is_test(test) else ""
+
+
+def _result(row: ResultRow) -> str:
+    return results.for_a_test(word(row))
 
 
 def _remark(row: ResultRow) -> str:

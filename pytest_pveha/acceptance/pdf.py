@@ -20,7 +20,7 @@ from reportlab.lib.styles import ParagraphStyle
 from reportlab.pdfbase import pdfmetrics, ttfonts
 
 from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, FACTS, RESULT, SIMULATED, AcceptanceDocument, RecordTable
-from pytest_pveha.results.report import picture, results
+from pytest_pveha.results.report import badges, picture
 from pytest_pveha.results.report.summary import COVERS, NEXT, Summary
 from pytest_pveha.terms import words
 
@@ -31,7 +31,7 @@ _MARGIN: Final = 38
 _WIDTH: Final = A4[0] - 2 * _MARGIN
 _HEIGHT: Final = A4[1] - 2 * _MARGIN
 _INK, _SOFT, _LINE, _OPEN = "#1c2128", "#57606a", "#c5ccd3", "#7a5600"
-_COLOURS: Final = {results.PROVEN: "#17704a", results.FAILED: "#b3261e", results.NO_RESULT: _SOFT}
+_COLOURS: Final = {"accepted": "#17704a", "rejected": "#b3261e", "other": _SOFT}
 _RULED: Final = ("LINEBELOW", (0, 0), (-1, -1), 0.4, _LINE)
 _SHORT: Final = 6
 """A table with so few rows, such as that of the classic tests, isn't treated as background."""
@@ -276,7 +276,7 @@ def _grid(cells: Sequence[Any], percents: Sequence[int], padding: float, *lines:
 
 
 def _colour(verdict: str) -> str:
-    return _COLOURS.get(results.word(verdict), _OPEN)
+    return _COLOURS.get(badges.badge(verdict).css, _OPEN)
 
 
 def _text(text: str, size: float, colour: str = _INK, *, bold: bool = False, **style: object) -> Any:

@@ -30,7 +30,7 @@ def signed_page(summary: Summary, record: Record) -> Summary:
     others = replace(progress, requirements=tuple(progress.of(Kind.OTHER)))
     page = replace(
         summary,
-        results=tuple(map(_without_met_objective, summary.results)),
+        results=tuple(map(_test, summary.results)),
         causes=(),
         steps=_first_steps(summary.all_steps),
         left_out=words.joined(_WORST if any(row.measured for row in summary.results) else "", summary.left_out),
@@ -62,8 +62,11 @@ def _sentences(text: str) -> tuple[str, ...]:
     return tuple(re.split(r"(?<=\.) ", text)) if text else ()
 
 
-def _without_met_objective(row: results.ResultRow) -> results.ResultRow:
-    return replace(row, objective="", claim=None) if row.word == results.PROVEN else row
+def _test(row: results.ResultRow) -> results.ResultRow:
+    """Return the row with a test's word, and without an objective that it has met."""
+    if row.word == results.PROVEN:
+        row = replace(row, objective="", claim=None)
+    return replace(row, word=results.for_a_test(row.word))
 
 
 def fit_on_page_one(steps: Sequence[NextStep]) -> bool:

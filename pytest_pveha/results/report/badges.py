@@ -48,8 +48,10 @@ _ANSWERS: Final = {
 
 
 def badge(result: str) -> Badge:
-    """Return the badge of a stored verdict, or of one of the five words."""
-    if result in (State.EXCEPTED, State.UNPROVABLE):
+    """Return the badge of a stored verdict, or of a word for a result."""
+    if result == results.PASSED:
+        return replace(badge(results.PROVEN), text=result)
+    if result in (State.EXCEPTED, State.UNPROVABLE, results.for_a_test(results.OPEN)):
         return replace(badge(results.OPEN), text=result)
     return next(known for known in _RESULTS if known.text == results.word(result))
 

@@ -85,7 +85,7 @@ def word(stored: str) -> str:
 
 
 def for_a_test(result_word: str) -> str:
-    """Return the terminal's word for a test with that result. There, only guests and nodes are proven."""
+    """Return the word of the terminal and the record for a test with that result. There, only guests and nodes are proven."""
     return _FOR_A_TEST.get(result_word, result_word)
 
 

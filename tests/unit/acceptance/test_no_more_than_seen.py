@@ -103,7 +103,7 @@ def test_passed_steps_share_a_sentence_and_a_stale_one_keeps_its_row(lab: Lab) -
     record = replace(lab.combined(), results=[*steps[:2], replace(steps[2], stale="Updated since.")])
     (stale, result, _), (sentence, _, _) = table(record, "Tests")
     assert (re.findall(r"pve\d", sentence), "pve3" in stale) == (["pve1", "pve2"], True)
-    assert result.startswith("not proven yet")
+    assert result.startswith("not passed yet")
 
 
 def test_untested_failures_are_listed_with_their_targets(lab: Lab) -> None:

@@ -12,6 +12,8 @@ from pytest_pveha.acceptance.pdf import pdf
 from pytest_pveha.acceptance.rows import Record
 from pytest_pveha.cli.commands.status import table
 from pytest_pveha.cli.runbook.draft import with_signed_times
+from pytest_pveha.results.report.answer import Answer
+from pytest_pveha.results.report.hand_over import HandOver
 from pytest_pveha.run.forecast.node_loss import TimedOutcome
 from pytest_pveha.run.forecast.what_if import FailureRow
 from pytest_pveha.run.forecast.words import sentences
@@ -42,10 +44,19 @@ def test_an_accepted_page_is_short_and_has_each_limit_once(lab: Lab) -> None:
     record = lab.combined()
     first, rest = printed(record)
     assert count_words(first) <= MOST_WORDS
+    assert ("Power cut passed" in first, "Power cut passed" in rest) == (True, True)
     limits = ["first sign of life", "up to 6 min 5 s", "may start later", "only beside running", "after a crash"]
     assert [first.count(text) for text in (*limits, record.completeness.until)] == [1] * 6
     moved = [record.answer.basis, *(question.name for question in record.questions)]
     assert [(text in first, text in rest) for text in moved] == [(False, True)] * 4
+
+
+def test_the_page_of_an_empty_cluster_keeps_the_memory_for_which_it_holds(lab: Lab) -> None:
+    turns(lab)
+    found = HandOver(memory=2**37, memory_on_each_node=2**35)
+    answer = Answer("The cluster was empty.", found.room, " ".join(found.limits()))
+    first, _ = printed(replace(lab.combined(), answer=answer))
+    assert [text for text in ("at most 32 GiB", *found.limits()) if text not in first] == []
 
 
 def test_a_rejected_page_promises_nothing_and_cuts_no_sentence(lab: Lab) -> None:

@@ -137,10 +137,10 @@ def test_a_classic_test_needs_its_figure(lab: Lab) -> None:
 
 def test_every_table_says_that_a_test_is_accepted_without_proof(lab: Lab) -> None:
     lab.run(judged=passed(POWER, "moves"))
-    for accepted, state in (([], State.MISSING), (["power-cut"], State.EXCEPTED)):
+    for accepted, state in (([], "not passed yet"), (["power-cut"], State.EXCEPTED)):
         page = document(lab.combined(*accepted), grouped=True)
         (classics,) = (table for table in page.tables if table.title == "The six classic tests")
-        word = page.summary.results[0].word
+        word = page.first.results[0].word
         assert {word, badge(word).text, classics.rows[1][1].splitlines()[0]} == {state}
         assert badge(word).css == "not-proven"
 
