@@ -85,7 +85,7 @@ def word(stored: str) -> str:
 
 
 def for_a_test(result_word: str) -> str:
-    """Return the word of the terminal and the record for a test with that result. There, only guests and nodes are proven."""
+    """Return the word for a test with that result on the terminal and in the record."""
     return _FOR_A_TEST.get(result_word, result_word)
 
 
