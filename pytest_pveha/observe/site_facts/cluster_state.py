@@ -27,7 +27,7 @@ from pytest_pveha.observe.site_facts.node_shares import NodeShares, node_shares
 from pytest_pveha.passes import in_parallel, once_per_pass
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.property_strings import options_of
-from pytest_pveha.terms.tasks import MIGRATIONS, REMOVALS, STARTS
+from pytest_pveha.terms.tasks import HARD_STOPS, MIGRATIONS, REMOVALS, START_ALL, STARTS
 
 T = TypeVar("T")
 
@@ -194,16 +194,18 @@ class ClusterState:
 
     @cached_property
     def recoveries(self) -> set[RecentTask]:
-        """The starts of containers that had last started on another node, and didn't migrate in between."""
-        started_on: dict[str, str] = {}
+        """The starts of containers that had crashed: they ran on another node or before a boot, and never stopped."""
+        running_on: dict[str, str] = {}
         recoveries = set()
         for task in self._past_tasks:
-            if task.type in MIGRATIONS or task.type in REMOVALS:
-                started_on.pop(task.id, None)
+            if task.type in (*MIGRATIONS, *REMOVALS, *HARD_STOPS, "vzshutdown"):
+                running_on.pop(task.id, None)
+            elif task.type == START_ALL:
+                running_on |= {vmid: "an earlier boot" for vmid, node in running_on.items() if node == task.node}
             elif task.type == "vzstart":
-                if started_on.get(task.id, task.node) != task.node:
+                if running_on.get(task.id, task.node) != task.node:
                     recoveries.add(task)
-                started_on[task.id] = task.node
+                running_on[task.id] = task.node
         return recoveries
 
     @cached_property

@@ -55,12 +55,19 @@ def test_only_the_writable_images_of_a_container_mount_late(config: dict[str, st
 
 @pytest.mark.parametrize(
     ("between", "node", "took", "counted"),
-    [("vzdump", "pve2", 52, 6), ("vzdump", "pve2", 30, 30), ("vzmigrate", "pve2", 48, 48), ("vzdump", "pve1", 48, 48)],
+    [
+        ("vzdump", "pve2", 52, 6),
+        ("vzdump", "pve2", 30, 30),
+        ("vzmigrate", "pve2", 48, 48),
+        ("vzdump", "pve1", 48, 48),
+        ("startall", "pve1", 57, 11),
+        ("vzshutdown startall", "pve1", 57, 57),
+    ],
 )
 def test_only_a_start_after_a_crash_contains_the_mounts(between: str, node: str, took: int, counted: int) -> None:
     tasks = [
         RecentTask("vzstart", "1", "root@pam", 3, "pve1", began=1),
-        RecentTask(between, "1", "root@pam", 9, "pve1", began=2),
+        *(RecentTask(kind, "1", "root@pam", 9, "pve1", began=2) for kind in between.split()),
         RecentTask("vzstart", "1", "root@pam", took, node, began=3),
     ]
     cluster = SimpleNamespace(node_tasks=lambda node, since: tasks, recent_tasks=lambda since: ())
