@@ -100,11 +100,14 @@ pipeline {
                         script {
                             outcome = inWords(tested, wrote('journal.jsonl'))
                             boolean accepted = tested in [0, 9, 10]
-                            if (accepted && recorded != 0) {
+                            String nights = tested == 6 && recorded in [0, 6] ? nightsLeft() : ''
+                            if (nights) {
+                                outcome = "under way, nights left: ${nights}"
+                            } else if (accepted && recorded != 0) {
                                 outcome = "no valid record (exit code ${recorded})"
                             }
                             currentBuild.description = outcome
-                            if (!accepted || recorded != 0) {
+                            if (!nights && (!accepted || recorded != 0)) {
                                 error(outcome)
                             } else if (tested != 0) {
                                 unstable(outcome)
@@ -164,12 +167,21 @@ String advice(Integer code, String outcome) {
     if (outcome.startsWith('not started')) {
         return 'Nothing was touched. Correct that, and build the job again. The build has the log:'
     }
+    if (outcome.startsWith('under way')) {
+        return 'Nothing has failed, and the job goes on in the next window. The build has the report and the log:'
+    }
     boolean ended = code in 0..10 && code != 7
     return ended ? 'To run the tests again, build the job. The build has the report and the log:' : "If a fault may still be active, run: pveha heal ${params.INVENTORY}"
 }
 
 boolean wrote(String file) {
     return sh(script: "find \"\$REPORTS\" -name ${file} -newer pveha-begun | grep -q .", returnStatus: true) == 0
+}
+
+// Empty unless this build's run got ahead, and then ran out of time.
+String nightsLeft() {
+    String command = 'find "$REPORTS" -name environment.json -newer pveha-begun -exec cat {} + | grep -Eo \'"nights_left": ?[1-9][0-9]*\' | tr -dc 0-9'
+    return sh(script: command, returnStdout: true)
 }
 
 // The supervisor drops Jenkins' cookies, so it survives an abort. While it or the run heals, the site is in use (exit code 6).

@@ -35,7 +35,7 @@ from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection import rest
 from pytest_pveha.staging.moves import rebalancing
 from pytest_pveha.terms import words
-from pytest_pveha.terms.completeness import Completeness, NextStep
+from pytest_pveha.terms.completeness import Completeness, NextStep, State
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range
 from pytest_pveha.terms.expectations import REBOOT_ENDS
@@ -60,13 +60,14 @@ SUMMARY = pytest.StashKey[Summary]()
 
 
 def outlook(
-    progress: Progress, run: Run, verdict: Verdict, arguments: Sequence[str], record: ComingRecord | None
+    progress: Progress, run: Run, verdict: Verdict, arguments: Sequence[str], record: ComingRecord | None, nights: int
 ) -> dict[str, Any]:
     """Return for environment.json how complete the site's acceptance is with this run, and what to do next.
 
     Args:
         arguments: pytest's command line.
         record: the acceptance record that the session writes next, if any. It names the next steps itself.
+        nights: how many more the run's own rest takes. They don't count while anything in the record has failed.
     """
     completeness = None
     if run.asked.destructive and (not run.declared.updating or record or _has_outdated_record(run, verdict)):
@@ -80,10 +81,13 @@ def outlook(
         if completeness:
             steps += completeness.steps[:1]
         steps.append(_how_to_sign(run, arguments))
+    if completeness is None or any(needed.state is State.FAILED for needed in completeness.requirements):
+        nights = 0
     return {
         "completeness": completeness and completeness.to_json(),
         "next": [asdict(step) for step in steps],
         "record": record and link_from_run(record.name),
+        "nights_left": nights,
     }
 
 
@@ -104,6 +108,7 @@ def conclude(
     """
     summary = summarise(stored)
     parts = [*_results(stored, summary), *_evidence(progress, run, sealed), *last_screen.lost_services(stored)]
+    parts += last_screen.nights_left(stored)
     parts.append(Part(Need.ALWAYS, list(_about_the_site(run, verdict))))
     # an unfinished update has its own advice above
     omits_steps = _is_updating(run, verdict) or (progress.quiet and verdict.exit_code == 0)

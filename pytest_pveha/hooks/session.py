@@ -54,6 +54,7 @@ from pytest_pveha.run.planning.documents import ask_signature, must_sign
 from pytest_pveha.run.planning.estimate import estimate
 from pytest_pveha.run.planning.live_facts import with_storage_facts
 from pytest_pveha.run.planning.next_steps import NextSteps
+from pytest_pveha.run.planning.nights import nights_left
 from pytest_pveha.run.planning.notices import first_loss_notice
 from pytest_pveha.run.planning.pace import read_pace
 from pytest_pveha.run.planning.planner import Planner, only_plans
@@ -610,7 +611,12 @@ class RunSession:
         arguments = [str(word) for word in self._config.invocation_params.args]
         if self._ends_with_record(run, verdict):
             self._coming_record = ComingRecord(run.declared.path, given_key(self._config))
-        outlook = partial(conclusion.outlook, self._progress, run, verdict, arguments, self._coming_record)
+        nights = 0
+        if self._selected.preset.ends_with_record and not run.declared.updating:
+            has_closed = (run.time_left or 0) < 0 and self._exit_reason == "finished"
+            tests, planned = suite_tests(session.items), self._outcomes.estimate.each
+            nights = nights_left(verdict, tests, planned, has_closed=has_closed)
+        outlook = partial(conclusion.outlook, self._progress, run, verdict, arguments, self._coming_record, nights)
         self._entries.add_verdict(read_verdict(verdict.to_json()))  # first, because the disk may be full
         self._environment = run_folder.write(run, verdict, LiveClock().now().iso(), outlook)
         stored = StoredRun.read(verdict.to_json(), self._environment)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Annotated, Any, Final, Literal
 
 from pydantic import BeforeValidator, Field, WithJsonSchema
@@ -145,7 +145,7 @@ class Consent(Block):
     not_after: Moment
     """End of the window. With `window`, the consent's expiry."""
     window: Window | None = None
-    """Makes it a standing consent, which applies between those two moments only in these recurring hours."""
+    """Between those two moments, it applies only in these recurring hours. Over a month, it is a standing consent."""
     faults: Annotated[tuple[FaultKind, ...], Field(min_length=1)]
     """Kinds of fault that are allowed."""
     targets: Targets
@@ -186,6 +186,11 @@ class Consent(Block):
     """Targets that no fault may reach, whatever else is allowed."""
     approval: Approval | None = None
     """Requires a second signature, under the plan."""
+
+    @property
+    def is_standing(self) -> bool:
+        """Whether its window recurs for more than a month. A shorter one has the nights of one acceptance."""
+        return self.window is not None and self.not_after - self.not_before > timedelta(days=31)
 
     def opening(self, now: datetime) -> tuple[datetime, datetime]:
         """Return from when until when it applies next, from now on. If it never will, the end isn't the later one."""

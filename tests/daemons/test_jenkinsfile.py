@@ -20,6 +20,7 @@ write() { mkdir -p "$REPORTS/prod/$1" && echo "$3" >"$REPORTS/prod/$1/$2"; }
 case "$1 $WRITES" in
     run*journal*) write 2027-new journal.jsonl; write 2027-new report.html; write 2027-new summary.md "the summary" ;;
 esac
+[ "$1" != run ] || [ -z "$NIGHTS" ] || write 2027-new environment.json "  \\"nights_left\\": $NIGHTS,"
 case "$1 $WRITES" in
     acceptance*unchanged) ;;
     run*record* | acceptance*) write acceptance/2027-new acceptance.json; echo "what is lacking" ;;
@@ -31,6 +32,9 @@ exit "$code"
 RUN = ["archive: journal.jsonl", "archive: report.html", "archive: summary.md"]
 RECORD = ["archive: acceptance.json"]
 BOTH = ["junit", *RUN, *RECORD, "link: prod/2027-new/report.html"]
+WITH_NIGHTS = ["junit", "archive: environment.json", *BOTH[1:]]
+UNDER_WAY = "under way, nights left: 12"
+NOT_PROVEN = "not proven, or the record is incomplete"
 HEAL = "If a fault may still be active, run: pveha heal prod.yml"
 UNTOUCHED = "Nothing was touched. Correct that, and build the job again. The build has the log:"
 NO_CREDENTIAL = "not started, because the credential pveha-token, pveha-bmc or pveha-signing-key is missing"
@@ -60,6 +64,18 @@ def mail(subject: str, first_line: str) -> str:
         (
             {"run": "6"},
             ["run", "acceptance", *RECORD, mail("no test ran, and a person must act", "what is lacking"), "failed"],
+        ),
+        (
+            {"run": "6", "WRITES": "journal record", "NIGHTS": "12"},
+            ["run", *WITH_NIGHTS, mail(UNDER_WAY, "the summary"), f"passed: {UNDER_WAY}"],
+        ),
+        (
+            {"run": "6", "WRITES": "journal record", "NIGHTS": "0"},
+            ["run", *WITH_NIGHTS, mail(NOT_PROVEN, "the summary"), "failed"],
+        ),
+        (
+            {"run": "6", "acceptance": "1", "WRITES": "journal", "NIGHTS": "2"},
+            ["run", "acceptance", *WITH_NIGHTS, mail(NOT_PROVEN, "the summary"), "failed"],
         ),
         (
             {"acceptance": "1"},
@@ -97,6 +113,7 @@ def test_a_build_tells_what_it_did(tmp_path: Path, pveha: dict[str, str], notice
     for folder in (older, record, tmp_path / "bin", tmp_path / "workspace"):
         folder.mkdir(parents=True)
     (older / "journal.jsonl").touch()
+    (older / "environment.json").write_text('{"nights_left": 3}')
     (record / "acceptance.html").touch()
     if pveha.get("missing") != "pveha":
         (tmp_path / "bin" / "pveha").write_text(PVEHA)

@@ -103,7 +103,7 @@ def _token(site: Site, now: datetime) -> Iterator[str]:
 def _consent(inventory: InventoryFile, now: datetime) -> Iterator[str]:
     """Yield a warning if the standing consent has expired, or expires within ``NOTICE``."""
     consent = inventory.model.consent
-    if consent is None or consent.window is None or consent.not_after > now + NOTICE:
+    if consent is None or not consent.is_standing or consent.not_after > now + NOTICE:
         return
     expires = "expires" if consent.not_after > now else "expired"
     yield (

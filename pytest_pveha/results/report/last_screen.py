@@ -95,6 +95,14 @@ def lost_services(run: StoredRun) -> list[Part]:
     return each(Need.ALWAYS, [words.named(text, run.environment.guests) for text in texts], "red")
 
 
+def nights_left(run: StoredRun) -> list[Part]:
+    """Return the line that says how many nights remain, if the run has used its window well."""
+    if not (nights := run.environment.nights_left):
+        return []
+    text = f"The window is used up. At this pace, the acceptance needs {counted(nights, 'more night')}."
+    return each(Need.ALWAYS, [text], "yellow")
+
+
 def measured(summary: Summary) -> Iterator[Part]:
     """Yield a row for each classic test, what that covers, and what it has cost production."""
     width = max((len(results.for_a_test(row.word)) for row in summary.results), default=0)
@@ -186,7 +194,7 @@ def of_acceptance(
         verdict_lines.append(verdict(of_this_run, of_this_run))
     elif not run.verdict.is_accepted and not of_this_run.causes and of_this_run.sentence != record.sentence:
         parts += each(Need.ALWAYS, [f"this run: {of_this_run.headline}"], terminal.colour(of_this_run.verdict))
-    parts += [*causes(of_this_run), *left, *lost_services(run)]
+    parts += [*causes(of_this_run), *left, *lost_services(run), *nights_left(run)]
     parts += each(Need.NOTES, terminal.remarks(run))
     if warned := warnings(run.verdict, {}):
         parts += each(Need.NOTES, [f"The report has {counted(len(warned), 'warning')}."], "yellow")

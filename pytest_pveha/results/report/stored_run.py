@@ -92,6 +92,8 @@ class Environment(Shape):
     """None in the runs of earlier versions."""
     record: str = ""
     """The page of the acceptance record that follows the run, as a path from the run's folder."""
+    nights_left: int = 0
+    """How many more nights the acceptance takes, if the run got ahead and then ran out of time. Jenkins reads it."""
     rendered_again: str = ""
     controls: str = ""
     """``pveha report`` adds these two: when it rendered the run, and which law or standard to show."""

@@ -50,7 +50,8 @@ def _who_and_when(consent: ProposedConsent) -> Iterator[str]:
     yield f"  not_before: {consent.not_before.isoformat(timespec='seconds')}"
     yield f"  not_after: {consent.not_after.isoformat(timespec='seconds')}"
     if consent.window is not None:
-        yield f"  window: {_recurring(consent.window)}"
+        remark = "  # delete this line to run by day too" if consent.is_for_nights else ""
+        yield f"  window: {_recurring(consent.window)}{remark}"
 
 
 def _faults(consent: ProposedConsent) -> Iterator[str]:

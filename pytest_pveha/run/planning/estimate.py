@@ -37,6 +37,11 @@ class Estimate:
     each: Mapping[str, float] = field(default_factory=dict)
     """Test, or the event that several tests judge → its seconds. The first also has those for test guests."""
 
+    def longest_step(self, tests: Iterable[SuiteTest]) -> float:
+        """Return the seconds of the longest of these tests. Copies that boot together count as one test."""
+        steps = [sum(self.each.get(event_of(member), 0.0) for member in test.group or [test]) for test in tests]
+        return max(steps, default=0.0)
+
     def __str__(self) -> str:
         """Return the estimated time as a range, with where it comes from and what it leaves out."""
         if not self.tests:

@@ -51,7 +51,7 @@ class NextSteps:
         present = self._inventory.model.consent
         put = f"Add it to {self._file}" if present is None else f"Replace the consent in {self._file} by it"
         sentences = ["Have this consent approved.", f"{put}, and fill in granted_by and ticket."]
-        if present is not None and present.window is not None and not standing:
+        if present is not None and present.is_standing and not standing:
             sentences.append("Put the standing consent back afterwards.")
         first = self._before_the_run(unsigned=needed(self._inventory), hindered=hindered)
         sentences.append(first or f"Then run: {self._run_command(has_new_consent=True)}")

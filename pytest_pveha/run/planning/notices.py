@@ -159,15 +159,18 @@ def short_window(
     usable = max(0.0, window - WINDOW_END)
     if window <= 0 or seconds <= usable:
         return None
+    needed = length(60 * ceil((seconds + WINDOW_END) / 60))
     if usable < 60:
         remedy = "ask for a longer window"
     elif inventory.updating:
         remedy = "the update then ends between two nodes, and --continue goes on in the next window"
     elif preset.follows_record:
-        remedy = "the run then ends between two steps, and --if-due does the rest in the next window"
+        return (
+            f"the run may need {needed}, which is up to {ceil(seconds / usable)} nights with a window of "
+            f"{length(window)}. It ends between two steps, and --if-due does the rest in the next window"
+        )
     else:
         remedy = f'--pveha-within "{usable // 60:.0f} min" distributes them over several runs'
-    needed = length(60 * ceil((seconds + WINDOW_END) / 60))
     return (
         f"the window has {length(window)}, and the run may need {needed}, of which the last {length(WINDOW_END)} are "
         f"kept for healing, so the last tests may be refused; {remedy}"

@@ -133,7 +133,9 @@ class Preview:
         self._running = running_tests(tests, self._findings.decisions)
         self._injecting = injecting_tests(self._running, self._findings.scene)
         if self._proposal is not None and (shorter := self._propose_consent()):
-            self._proposal = replace(self._proposal, not_after=shorter.not_after)
+            self._proposal = replace(
+                self._proposal, not_after=shorter.not_after, window=shorter.window, is_for_nights=shorter.is_for_nights
+            )
 
     def tell(self, width: int | None, foresee_record: Callable[[Mapping[str, Finding]], RecordOutlook]) -> ToldPlan:
         """Return the plan for its reader.
@@ -165,6 +167,8 @@ class Preview:
         checksum = self._save(document)
 
         consent_check = self._check_consent(document)
+        if self._proposes_consent and self._proposal is not None and self._proposal.is_for_nights:
+            only_due = True  # the same command then serves every night
         steps = NextSteps(self._config, self._inventory, self._asked.purpose, only_due=only_due)
         page = self._page(document, checksum, risks, consent_check)
         page = replace(page, failures=failures, next_step=self._next_step(consent_check, steps, hindered=hindered))
@@ -193,7 +197,7 @@ class Preview:
         text = self._config.getoption("--pveha-plan-standing")
         if not text:
             consent = self._inventory.model.consent
-            if consent is None:
+            if consent is None or not consent.is_standing:
                 return None
             if consent.purpose == UPDATE_AND_ACCEPTANCE:
                 return consent.window
@@ -280,7 +284,8 @@ class Preview:
     def _propose_consent(self) -> ProposedConsent | None:
         """Return the proposed consent. Its window fits all tests, because a refusal may be resolved before the run."""
         findings = self._findings
-        seconds = estimate(self._tests, self._asked.history.seconds, findings.pace, findings.scene).seconds
+        expected = estimate(self._tests, self._asked.history.seconds, findings.pace, findings.scene)
+        seconds = expected.seconds
         if self._asked.staging.update:
             seconds += USUAL_COMMAND * len(self._asked.staging.emptied)
         request = ConsentRequest(
@@ -288,6 +293,7 @@ class Preview:
             seconds,
             LiveClock().utc().astimezone(),
             only=self._config.getoption(NODE_OPTION),
+            longest_step=expected.longest_step(self._tests),
             hands_over=findings.hands_over,
             standing=self._standing_window,
             later_faults=self._asked.staging.later_faults,

@@ -21,6 +21,7 @@ from pytest_pveha.inventory.selected_guests import selected
 from pytest_pveha.inventory.values import is_selector
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.run.plan import PlanScene
+from pytest_pveha.run.planning.nights import end_of_last_night, usual_nights
 from pytest_pveha.run.stop_requests import WINDOW_END
 from pytest_pveha.staging.trials.catalogue import kinds_of_trial
 from pytest_pveha.terms.estimates import longest
@@ -47,6 +48,8 @@ class ConsentRequest:
     """How long the plan takes."""
     now: datetime
     """With the time zone for the window."""
+    longest_step: float = 0.0
+    """The seconds of its longest test."""
     only: str | None = None
     """The node for which the run is, if it is for one."""
     hands_over: bool = False
@@ -90,6 +93,8 @@ class ProposedConsent:
     is_for_standby: bool
     new_stops: tuple[str, ...] = ()
     """The ids of the guests whose stop the present consent doesn't allow; none if this is the first consent."""
+    is_for_nights: bool = False
+    """Whether its window spreads one acceptance over several nights."""
 
     @property
     def opening(self) -> float:
@@ -124,6 +129,7 @@ def proposed_consent(
     stops = _stops(inventory, plan, request, names)
     bystanders = _bystanders(inventory, plan, scene, hit, request)
     begin, end = _window(inventory, request.seconds, request.now)
+    nights, end = _nights(inventory, request, begin) or (None, end)
     for_updates = _faults_kept_for_updates(inventory, request)
     return ProposedConsent(
         cluster=plan.cluster,
@@ -133,7 +139,7 @@ def proposed_consent(
         own_tests=tuple(sorted(request.own_tests)) if request.purpose in OF_ACCEPTANCES else (),
         not_before=begin,
         not_after=begin + YEAR if request.standing else end,
-        window=request.standing,
+        window=request.standing or nights,
         faults=_faults(inventory, plan, request, also=for_updates),
         targets=_targets(inventory, hit, request),
         site_reset=any(test.site_reset for test in tests),
@@ -149,6 +155,7 @@ def proposed_consent(
         present=inventory.written.consent,
         is_for_standby=model.standby is not None,
         new_stops=tuple(sorted(_lacking_stops(model.consent, _evacuations(plan)) - inventory.must_keep_running)),
+        is_for_nights=nights is not None,
     )
 
 
@@ -361,6 +368,20 @@ def _max_downtime(inventory: InventoryFile, plan: RunPlan, request: ConsentReque
     if present is not None and present >= needed:
         return ceil(present)
     return 600 * ceil(2 * needed / 600)
+
+
+def _nights(inventory: InventoryFile, request: ConsentRequest, begin: datetime) -> tuple[Window, datetime] | None:
+    """Return the hours and the end of a consent for an acceptance that needs several nights; None for any other run.
+
+    The owner's own hours stay, and so does a single window that is still to come.
+    """
+    given = inventory.model.consent
+    own_hours = given.window if given and not given.is_standing else None
+    if request.purpose != ACCEPTANCE or request.standing or (begin > request.now and own_hours is None):
+        return None
+    nights = own_hours or usual_nights()
+    end = end_of_last_night(nights, begin, request.seconds, request.longest_step)
+    return None if end is None else (nights, end)
 
 
 def _window(inventory: InventoryFile, seconds: float, now: datetime) -> tuple[datetime, datetime]:

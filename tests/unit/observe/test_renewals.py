@@ -89,11 +89,11 @@ def test_an_expiry_that_cannot_be_read_stops_nothing(users: list[dict[str, Any]]
 
 
 @pytest.mark.parametrize(
-    ("window", "days", "said"),
-    [("sat", 32, ""), ("sat", 31, "expires on 2027-04-01"), ("sat", -1, "expired on 2027-02-28"), (None, 1, "")],
+    ("is_standing", "days", "said"),
+    [(True, 32, ""), (True, 31, "expires on 2027-04-01"), (True, -1, "expired on 2027-02-28"), (False, 1, "")],
 )
-def test_only_a_standing_consent_is_announced(window: str | None, days: int, said: str) -> None:
-    found = warnings([], SimpleNamespace(window=window, not_after=NOW + timedelta(days=days)))
+def test_only_a_standing_consent_is_announced(*, is_standing: bool, days: int, said: str) -> None:
+    found = warnings([], SimpleNamespace(is_standing=is_standing, not_after=NOW + timedelta(days=days)))
     assert [said in warning for warning in found] == [True] * bool(said)
 
 

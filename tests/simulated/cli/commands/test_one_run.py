@@ -72,6 +72,10 @@ def verdicts(site: LastingSite) -> dict[str, str]:
     return {test["id"]: test["verdict"] for test in json.loads((site.latest / "verdict.json").read_text())["tests"]}
 
 
+def nights_left(site: LastingSite) -> int:
+    return int(json.loads((site.latest / "environment.json").read_text())["nights_left"])
+
+
 def trials_of_all_nodes(site: LastingSite) -> list[str]:
     return [name.removesuffix("_trial[all]") for name in verdicts(site) if name.endswith("_trial[all]")]
 
@@ -82,6 +86,8 @@ def test_short_windows_add_up_to_a_complete_record_and_repeat_nothing() -> None:
         ended = ordered_run(site, *window_ends(site, "first_window", after="test_minority_stops"))
         assert (ended.returncode, site.open_runs()) == (6, []), ended.output
         assert len(gaps_of(site, ended) & {"pve1", "pve2", "pve3"}) == 2
+        assert nights_left(site) >= 1
+        assert f"needs {nights_left(site)} more night" in ended.output
 
         second = window_ends(site, "second_window", after="one_node[other-2]")
         ended = ordered_run(site, f"--pveha-continue={site.latest}", *second)
@@ -96,6 +102,7 @@ def test_short_windows_add_up_to_a_complete_record_and_repeat_nothing() -> None:
         assert (moves(site.truth), crashes(site.truth)) == ({101: 2, 102: 2, 103: 2}, [])
         assert len(lost_masters(site.truth)) == 1
         assert "PARTIAL" not in ended.output
+        assert nights_left(site) == 0
 
         last = site.latest
         assert (ordered_run(site, "--pveha-if-due").returncode, site.latest) == (0, last)
