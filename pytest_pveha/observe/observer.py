@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from typing import Any, NamedTuple
@@ -154,6 +154,8 @@ class Observer:
         """When its present value was first seen (mono ns)."""
         self._started: dict[str, int] = {}
         """For a guest's process, by when it had started (mono ns)."""
+        self._ran: dict[str, Collection[str]] = {}
+        """Node → the guests in its last process table."""
 
     def write(self, kind: str, data: dict[str, Any]) -> None:
         """Write a line into the journal."""
@@ -332,20 +334,25 @@ class Observer:
         self.note_processes(node, processes)
         return processes
 
-    def note_processes(self, node: Node, processes: Processes, *, briefly: bool = False) -> None:
-        """Note the node's boot id, and for each guest of the inventory whether its process runs there.
+    def note_processes(self, node: Node, processes: Processes) -> None:
+        """Note the node's boot id, and each guest of the inventory whose process runs there, or has just ended.
 
-        Args:
-            briefly: write no line for a guest that is absent at the first look: that is one for each guest and node.
+        A guest that stays absent gets no line, because that would be one for each guest and node.
         """
         asked, answered = processes.asked_at, processes.answered_at
         self.note(f"boot_id/{node.name}", processes.boot_id, asked, answered, "ssh")
+        table = f"process/@{node.name}"  # the last reading of all absent guests
+        last_look, ran = self._last.get(table), self._ran.get(node.name, ())
+        if last_look is not None and asked.mono < last_look.asked:  # another thread has a newer answer
+            return
+        self._last[table], self._ran[node.name] = _Reading("absent", asked.mono), processes.ages
         for sid in self.site.guests.sids:
+            if sid not in ran and sid not in processes.ages:
+                continue
             key = seen_name("process", sid, node.name)
+            if last_look is not None and sid not in ran:
+                self._last[key] = last_look
             state = "running" if sid in processes.ages else "absent"
-            if briefly and state == "absent" and key not in self._last:
-                # with this as its last value, ``note`` sees no change and writes no line
-                self._last[key], self._began[key] = _Reading(state, asked.mono), asked.mono
             has_changed = self.note(key, state, asked, answered, "ssh")
             if state == "absent":
                 continue

@@ -467,7 +467,7 @@ def _where_guests_run(observer: Observer) -> dict[str, list[str]]:
     """Read every node's processes, note them in the journal, and return the nodes of each guest."""
     nodes_by_guest: dict[str, list[str]] = {}
     for name, processes in observer.site.nodes.each(lambda node: node.processes()).items():
-        observer.note_processes(observer.site.nodes[name], processes, briefly=True)
+        observer.note_processes(observer.site.nodes[name], processes)
         for sid in processes.ages:
             nodes_by_guest.setdefault(sid, []).append(name)
     return nodes_by_guest

@@ -39,3 +39,32 @@ def test_a_guest_that_was_started_again_between_two_looks_has_a_start() -> None:
     written = observer.written("seen")
     starts = [(data["low"], data["high"]) for data in written if data["what"] == "process_start/vm:101@pve1"]
     assert starts == [(99 * SECOND, 100 * SECOND), (1062 * SECOND, 1063 * SECOND)]
+
+
+def process_lines(*tables: dict[str, int] | None) -> list[tuple[str | None, str, int, int]]:
+    """Show these tables ten seconds apart, and return the guest's lines. At None, a new test begins."""
+    observer, node = fake_observer(), fake_node("pve1")
+    for number, ages in enumerate(tables):
+        moment = Instant(number * 10 * SECOND, 0)
+        if ages is None:
+            observer.afresh("process/")
+        else:
+            observer.note_processes(node, Processes(ages, "a boot", moment, moment))
+    lines = [data for data in observer.written("seen") if data["what"] == "process/vm:101@pve1"]
+    return [(data["old"], data["new"], data["low"] // SECOND, data["high"] // SECOND) for data in lines]
+
+
+def test_a_guest_that_stays_absent_has_no_line_but_its_arrival_is_bounded_by_the_last_look() -> None:
+    runs = {"vm:101": 1}
+    assert process_lines({}, {}, None, {}) == []
+    assert process_lines({}, {}, runs, {}, {}, runs) == [
+        ("absent", "running", 10, 20),
+        ("running", "absent", 20, 30),
+        ("absent", "running", 40, 50),
+    ]
+
+
+def test_a_new_test_knows_no_earlier_look_but_learns_that_a_guest_has_left() -> None:
+    runs = {"vm:101": 1}
+    assert process_lines({}, None, runs) == [(None, "running", 20, 20)]
+    assert process_lines(runs, None, {}) == [(None, "running", 0, 0), (None, "absent", 20, 20)]
