@@ -56,7 +56,7 @@ class MeasuredMoves:
         observer.afresh("")
         try:
             watch.add(Guests(self._probed), observer.site.nodes)
-            watch.for_an_update()
+            watch.for_moves(self._evacuation.guests)
             with watch.fast():
                 observer.look()
                 watch.take_baseline()

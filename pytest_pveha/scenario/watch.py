@@ -293,10 +293,10 @@ class Watch:
                 f"{error.last_seen}; check that it starts with its node (`onboot`)",
             ) from error
 
-    def for_an_update(self) -> None:
-        """Watch the whole site during a software update, which may restart any guest at any moment."""
+    def for_moves(self, moving: Iterable[str]) -> None:
+        """Watch the whole site while these guests may move or restart at any moment, as all may in an update."""
         self._tasks.in_update = True
-        self.ledger.steadily()
+        self.ledger.steadily(moving)
         self.watch_whole_site()
 
     def _probe_ports_slowly(self, *guests: Guest) -> None:

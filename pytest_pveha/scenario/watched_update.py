@@ -110,7 +110,7 @@ class Update:
         self._observer.afresh("")
         try:
             watch.add(self._probed, self._site.nodes)
-            watch.for_an_update()
+            watch.for_moves(self._site.guests.sids)
             with watch.fast():
                 self._observer.look()
                 watch.take_baseline()

@@ -115,9 +115,9 @@ class CanaryWrites:
             waited = True
         return waited
 
-    def steadily(self) -> None:
-        """Read all canaries every few seconds: any guest may restart, and its writer must then start again."""
-        self._pace.steady = True
+    def steadily(self, moving: Iterable[str]) -> None:
+        """Read these canaries every few seconds, and any other once HA moves it. A restart ends a guest's writer."""
+        self._pace.moving = frozenset(moving)
 
     def read_rarely(self, after: float = 0) -> None:
         """Read all canaries every minute, from so many seconds on."""
@@ -211,7 +211,8 @@ class ReadRate:
     """They read closely until then (mono ns); None: until further notice."""
     on: frozenset[str] = frozenset()
     """The nodes and guests that are read closely; empty: all."""
-    steady: bool = False
+    moving: frozenset[str] | None = None
+    """While guests may move or restart, those that are expected to."""
     over: bool = False
     broken: bool = False
     """Whether the test's first fault has begun."""
@@ -232,6 +233,7 @@ class Reader:
         self._run = run
         self._pace = pace
         self._node = node
+        self._since = self._clock.now().mono
         self._writes = DurableWrites()
         """The part of the guest's ledger (its file of numbered writes) that is known to be on disk."""
         self._incarnation = ""
@@ -267,7 +269,7 @@ class Reader:
             return AGAIN
         if self._pace.close(now, self._guest.sid, self._node):
             return CLOSE
-        if self._pace.steady:  # any guest may restart, and its writer must then be started again
+        if self._may_restart():  # its writer must then be started again
             return BUSY
         # the writes in the minute after Ceph began or ended a rebuild are measured separately
         rebuild_changed = self._observer.began(REBUILDING)
@@ -278,6 +280,13 @@ class Reader:
         ):
             return CALM
         return BUSY
+
+    def _may_restart(self) -> bool:
+        """Return whether guests are moving, and this one is expected to, or has changed its state in HA meanwhile."""
+        if self._pace.moving is None:
+            return False
+        changed = self._observer.change(f"service/{self._guest.sid}")
+        return self._guest.sid in self._pace.moving or (changed is not None and changed[1] >= self._since)
 
     def last_look(self, patience: float, node: str = "") -> None:
         """Read the canary a last time, and verify all durable writes. Give a silent agent ``patience`` seconds.
