@@ -237,7 +237,7 @@ def reboots(test: TestFacts, sid: str) -> int:
     """Return how often the guest surely rebooted from inside. For a container, that needs the cluster's tasks."""
     if GuestId.of(sid).is_vm:
         return len(test.told(f"reboots/{sid}"))
-    if test.tasks is None:
+    if test.tasks is None or not starts(test, sid):
         return 0
     # a container that reboots gets a new process, which no task has started
     start_tasks = tasks(test, sid, ChangeKind.STARTED)

@@ -101,6 +101,11 @@ def outages(runs: Sequence[Samples], limit: int) -> list[Outage]:
     return outages_seen
 
 
+def always_responded(test: TestFacts, sid: str) -> bool:
+    """Return whether all answers to the guest's probes were good. Rules then needn't search for its outages."""
+    return all(streak.answer == "good" for streak in chain(*test.probes(sid).values()))
+
+
 def outages_of(test: TestFacts, probe: str) -> list[Outage]:
     """Return the outages that this probe of the test saw."""
     return outages(test.sampled(probe), test.limit(probe))

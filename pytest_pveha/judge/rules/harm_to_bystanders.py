@@ -16,7 +16,7 @@ from pytest_pveha.judge.claims import UNMEASURED
 from pytest_pveha.judge.intervals import Span, touches
 from pytest_pveha.judge.measures.slowness import FEW, judge_answer_slowdown
 from pytest_pveha.judge.measures.writes import judge_write_slowdown, judge_write_stall
-from pytest_pveha.judge.outages import timing_probes
+from pytest_pveha.judge.outages import always_responded, timing_probes
 from pytest_pveha.judge.records import SECOND, TestFacts
 from pytest_pveha.judge.rules.rule import NoSubject, rule
 from pytest_pveha.judge.rules.unsteady_vms import unsteady
@@ -119,6 +119,8 @@ def _slowdown(test: TestFacts, found: Finding) -> Finding:
 
 def _restarted(test: TestFacts, sid: str) -> Finding | None:
     """Return a finding if the guest's process ended unasked. Each reboot from inside a container explains one end."""
+    if not history.ends(test, sid):
+        return None
     requests = history.asked_for(test, sid)
     ends = [seen for seen in history.ends(test, sid) if not touches(seen.span, requests)]
     own_reboots = history.reboots(test, sid) if GuestId.of(sid).is_container else 0
@@ -130,6 +132,8 @@ def _outage(test: TestFacts, sid: str) -> Finding | None:
 
     Each reboot from inside explains one outage.
     """
+    if always_responded(test, sid):
+        return None
     reboots = history.reboots(test, sid)
     warning = None
     for probe, interruptions in zip(timing_probes(test, sid), history.interruptions(test, sid), strict=True):

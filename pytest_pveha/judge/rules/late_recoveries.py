@@ -11,7 +11,7 @@ from pytest_pveha.judge import own_silences, scene
 from pytest_pveha.judge.guest_history import silences
 from pytest_pveha.judge.intervals import ValuePeriod, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
-from pytest_pveha.judge.outages import OUTAGE_MEASURES, is_secondary, timing_probes, unasked
+from pytest_pveha.judge.outages import always_responded, OUTAGE_MEASURES, is_secondary, timing_probes, unasked
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
 from pytest_pveha.logbook.kinds import NEVER
@@ -43,6 +43,8 @@ def late_recoveries(test: TestFacts) -> Iterator[Breach]:
     claimed = scene.claimed(test, *OUTAGE_MEASURES)
     doubts = []
     for sid, rto in sorted(rtos.items()):
+        if always_responded(test, sid):
+            continue
         outages = _counted_outages(test, sid, has_claim=sid in claimed)
         if not outages:
             continue

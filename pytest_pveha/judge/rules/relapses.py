@@ -69,7 +69,8 @@ def relapses(test: TestFacts) -> Iterator[Breach | Finding]:
     # away once for each fault, and home once for each fault or each node that was reset
     explained_moves = len(injections) + max(len(injections), len(scene.reset(test)))
     for sid in scene.running(test):
-        moved = history.departures(test, sid) - len(history.requested_moves(test, sid))
+        if moved := history.departures(test, sid):
+            moved -= len(history.requested_moves(test, sid))
         if moved > explained_moves:
             why = f"it moved {moved} times, and the faults explain {explained_moves}"
             yield Breach(sid, moved - explained_moves, why, MOVED_TOO_OFTEN)

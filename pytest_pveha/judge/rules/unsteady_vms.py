@@ -30,6 +30,8 @@ def unsteady(test: TestFacts, sid: str) -> Finding | None:
 
     What was asked for doesn't count. Nor does a halt in a test whose fault was meant to hold guests up (``hung``).
     """
+    if not (test.told(f"halts/{sid}") or test.told(f"reboots/{sid}")):
+        return None
     requests = history.asked_for(test, sid)
     halts = [seen for seen in test.told(f"halts/{sid}") if not touches(seen.span, requests)]
     if halts and not any(fault.hung for fault in test.faults):
