@@ -44,7 +44,7 @@ help:
 	@echo "               installs Debian's packages for them; tests that needed a retry are listed in $(RETRIED)"
 	@echo "make test-labs  the same for the slow laboratories: Ceph, and guests with multipath and netem (twenty minutes)"
 	@echo "make coverage  the tests again, with what they reached"
-	@echo "make bench     how long it takes, and how right its figures are (over an hour)"
+	@echo "make bench     how long it takes, and how right its figures are (hours); ONLY=PART measures one part"
 	@echo "make corpus    play the demo's night, every planted defect and every healthy site again, and store their journals in"
 	@echo "               tests/corpus (half an hour); ONLY=NAME plays the defects and sites with that name"
 	@echo "make corpus-results  store today's results of these journals, after a correction of the judge"
@@ -138,7 +138,7 @@ coverage: $(VENV)/dev.stamp
 	$(BIN)/coverage report --skip-covered --sort=cover
 
 bench: $(VENV)/dev.stamp
-	$(BIN)/python benchmarks/figures.py
+	$(BIN)/python benchmarks/figures.py $(if $(ONLY),--only $(ONLY))
 
 PROOF := reports/proof
 MINUTES ?= 60

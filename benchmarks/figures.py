@@ -1,6 +1,6 @@
 """The project's figures, with the machine's load beside them.
 
-python benchmarks/figures.py [--seeds 20] [--guests 300] [--months 12] [--only PART...]
+python benchmarks/figures.py [--seeds 20] [--guests 300] [--few-guests 30] [--months 12] [--only PART...]
 """
 
 from __future__ import annotations
@@ -69,9 +69,12 @@ PARTS = (
     "reading",
     "largest",
     "plan",
+    "hours",
+    "growth",
     "acceptance",
     "year",
 )
+LAST_RELEASE = "28d8127e"
 EARLIER = 1000
 RECORDED = 200
 SITES = 50
@@ -464,16 +467,51 @@ def plan() -> bool:
     return own < 30 and cost.exit_code == 0
 
 
-def acceptance(guests: int) -> bool:
-    """A whole acceptance of a large site, with a restore of each guest."""
-    cost = large.of_run(nodes=16, guests=guests)
+def played(nodes: int, guests: int, commit: str | None = None) -> large.RunCost:
+    """Play a whole acceptance with a restore of each guest, today or at that commit, and print what it costs."""
+    cost = large.of_released_run(commit, nodes, guests) if commit else large.of_run(nodes, guests)
     say(
-        f"acceptance, 16 nodes and {guests} guests: {cost.hours:.1f} simulated hours in {cost.cpu:.0f} s of CPU and "
-        f"{cost.megabytes:.0f} MB, including the simulator; exit code {cost.exit_code}; the record is complete: "
-        f"{'yes' if cost.is_complete else 'NO'}"
+        f"{commit or 'today'}, {nodes} nodes and {guests} guests: {cost.hours * 60:.0f} simulated minutes in "
+        f"{cost.cpu:.0f} s of CPU and {cost.megabytes:.0f} MB, including the simulator; a journal of "
+        f"{cost.journal_megabytes:.1f} MB, verified in {cost.verify_seconds:.1f} s; exit code {cost.exit_code}; the "
+        f"record is complete: {'yes' if cost.is_complete else 'NO'}"
     )
-    say(f"verify of that record: {cost.verify_seconds:.0f} s (goal: under 30)")
-    return cost.is_complete and cost.exit_code == 0 and cost.verify_seconds < 30
+    return cost
+
+
+def against_release(nodes: int, guests: int, goal: float) -> bool:
+    """Simulated time of an acceptance, against the last release."""
+    before, now = played(nodes, guests, LAST_RELEASE), played(nodes, guests)
+    share = now.hours / before.hours
+    say(f"hours, {nodes} nodes and {guests} guests: {share:.2f} of the time at {LAST_RELEASE} (goal: at most {goal})")
+    return now.has_passed and share <= goal
+
+
+def growth(guests: int) -> bool:
+    """How journal and CPU time of an acceptance on three nodes grow with three times the guests."""
+    for commit in (LAST_RELEASE, None):
+        few, many = played(3, guests, commit), played(3, 3 * guests, commit)
+        journal, cpu = many.journal_megabytes / few.journal_megabytes, many.cpu / few.cpu
+        say(
+            f"growth, {commit or 'today'}, from {guests} to {3 * guests} guests: {journal:.1f} times the journal and "
+            f"{cpu:.1f} times the CPU time ({'no goal' if commit else 'goal: at most 3 times'})"
+        )
+    return few.has_passed and many.has_passed and max(journal, cpu) <= 3
+
+
+def acceptance(guests: int) -> bool:
+    """A whole acceptance of a large site."""
+    cost = played(16, guests)
+    figures = {
+        "simulated hours": (cost.hours, 8),
+        "minutes of CPU": (cost.cpu / 60, 30),
+        "MB of memory": (cost.megabytes, 1000),
+        "MB of journal": (cost.journal_megabytes, 100),
+        "s to verify": (cost.verify_seconds, 30),
+    }
+    for unit, (figure, goal) in figures.items():
+        say(f"acceptance, 16 nodes and {guests} guests: {figure:.1f} {unit} (goal: at most {goal:,})")
+    return cost.has_passed and all(figure <= goal for figure, goal in figures.values())
 
 
 def incident() -> bool:
@@ -570,9 +608,11 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seeds", type=int, default=20, help="how many seeds the truth is compared over")
     parser.add_argument("--guests", type=int, default=300, help="how many guests the large acceptance has")
+    parser.add_argument("--few-guests", type=int, default=30, help="how many guests `hours` and `growth` begin with")
     parser.add_argument("--months", type=int, default=12, choices=range(1, 13), help="how much of a year is played")
     parser.add_argument("--only", nargs="*", choices=PARTS, default=PARTS)
     given = parser.parse_args()
+    few = given.few_guests
     parts: dict[str, Callable[[], bool]] = {
         "demo": demo,
         "night": night,
@@ -595,6 +635,8 @@ def main() -> int:
         "reading": lambda: all([reading(3, 30, 15), reading(16, 1000, 60)]),
         "largest": lambda: reading(MOST_NODES, MOST_GUESTS, None, "check"),
         "plan": plan,
+        "hours": lambda: all([against_release(3, few, 0.75), against_release(6, few, 0.6)]),
+        "growth": lambda: growth(few),
         "acceptance": lambda: acceptance(given.guests),
         "year": lambda: years.print_table(given.months, say),
     }

@@ -1,19 +1,26 @@
-"""What the acceptance of a large site costs: its plan, and the run itself."""
+"""What the acceptance of a large site costs: its plan, and the run itself.
+
+``python -m benchmarks.large NODES GUESTS`` prints the cost of one run as JSON.
+"""
 
 from __future__ import annotations
 
 import json
 import os
 import resource
+import shutil
 import subprocess
 import sys
+import tempfile
 import time
+from collections import deque
+from functools import cache
 from math import inf
 from pathlib import Path
 from typing import NamedTuple
 
+import pytest_pveha
 from pytest_pveha.clock import SECOND
-from pytest_pveha.logbook.journal import read
 from tests.support import whole_run
 from tests.support.lasting_site import SITE, lasting_site
 from tests.support.ordinary_site import site_to_accept
@@ -42,8 +49,13 @@ class RunCost(NamedTuple):
     cpu: float
     megabytes: float
     """These two are of one process, which plays the run, its simulated site, the judge and the record."""
+    journal_megabytes: float
     verify_seconds: float
     """The wall time of ``pveha verify`` for that record; infinite if it fails."""
+
+    @property
+    def has_passed(self) -> bool:
+        return self.is_complete and self.exit_code == 0
 
 
 def of_plan(nodes: int, guests: int) -> PlanCost:
@@ -63,6 +75,7 @@ def of_plan(nodes: int, guests: int) -> PlanCost:
     return PlanCost(done.returncode, len(tests), requests, counted["cpu"], counted["cpu for the clock"])
 
 
+@cache
 def of_run(nodes: int, guests: int) -> RunCost:
     """Play the acceptance. The oracle holds it to the promises."""
     with lasting_site(site_to_accept(nodes, guests)) as site:
@@ -74,10 +87,29 @@ def of_run(nodes: int, guests: int) -> RunCost:
         is_complete = json.loads(records[0].read_bytes())["completeness"]["complete"]
         if not is_complete:
             print(ended.output)
-        first, *_, last = read(site.latest / "journal.jsonl")
+        journal = site.latest / "journal.jsonl"
+        hours, size = _hours(journal), journal.stat().st_size / 1e6
         verify_seconds = seconds_to_verify(records[0])
-    hours = (last.mono - first.mono) / SECOND / 3600
-    return RunCost(ended.returncode, is_complete, hours, cpu, megabytes, verify_seconds)
+    return RunCost(ended.returncode, is_complete, hours, cpu, megabytes, size, verify_seconds)
+
+
+@cache
+def of_released_run(commit: str, nodes: int, guests: int) -> RunCost:
+    """Play the acceptance with the product, the simulator and the oracle of that commit. This file measures it."""
+    with tempfile.TemporaryDirectory(prefix="pv-released-") as tree:
+        archive = subprocess.run(["git", "archive", commit], cwd=whole_run.ROOT, stdout=subprocess.PIPE, check=True)
+        subprocess.run(["tar", "-x", "-C", tree], input=archive.stdout, check=True)
+        shutil.copy(__file__, Path(tree, "benchmarks"))
+        words = [sys.executable, "-m", "benchmarks.large", str(nodes), str(guests)]
+        environment = os.environ | {"PYTHONPATH": tree}
+        done = subprocess.run(words, cwd=tree, env=environment, stdout=subprocess.PIPE, text=True, check=True)
+    return RunCost(**json.loads(done.stdout.splitlines()[-1]))
+
+
+def _hours(journal: Path) -> float:
+    with journal.open("rb") as lines:
+        first, last = json.loads(next(lines)), json.loads(deque(lines, maxlen=1)[0])
+    return float(last["mono"] - first["mono"]) / SECOND / 3600
 
 
 def seconds_to_verify(record: Path) -> float:
@@ -104,3 +136,10 @@ def _note_usage_at_forks(_: object) -> None:
 
 def _most_used(_: object) -> tuple[float, float]:
     return max(_USED)
+
+
+if __name__ == "__main__":
+    from benchmarks import large  # the site's process finds our functions by that name
+
+    assert Path(pytest_pveha.__file__).is_relative_to(whole_run.ROOT), "Another tree's package was imported."
+    print(json.dumps(large.of_run(int(sys.argv[1]), int(sys.argv[2]))._asdict()))
