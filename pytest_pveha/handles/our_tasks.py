@@ -89,8 +89,9 @@ class OurTasks:
             yield task
 
     def _may_be_ours(self, row: JsonObject) -> bool:
-        """Return whether we follow that task, or it is a migration. A large cluster lists hundreds of others."""
-        return row.word("upid", "") in self.unended or row.word("type") in MIGRATIONS
+        """Return whether we follow that task, or it is a migration that we may still follow. There are hundreds."""
+        upid = row.word("upid", "")
+        return upid in self.unended or (upid not in self._ended and row.word("type") in MIGRATIONS)
 
     def _is_expected(self, task: RecentTask) -> bool:
         if task.type not in MIGRATIONS or task.id not in self._queued or task.upid in self._ended:

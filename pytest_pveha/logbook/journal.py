@@ -278,7 +278,7 @@ class Journal:
         if kind == RunOpen.KIND:
             marked["rules"] = RULES
         try:
-            plain = json.loads(canonical_json(marked))
+            plain = _decoded(canonical_json(marked))  # it shares equal keys between lines, which saves memory
         except (TypeError, ValueError, RecursionError) as error:
             raise EvidenceError(f"{self.path}: {kind} has data that JSON cannot represent: {error}") from None
         assert isinstance(plain, dict)

@@ -91,11 +91,11 @@ class ResultFiles:
             Unrecorded: one of them cannot be written. No file is left incomplete.
         """
         folder = run.folder
-        lines = read(folder / "journal.jsonl")
         _write(folder / "verdict.json", dump(verdict))
-        self.comparison = self._compare(run, lines, verdict)
+        self.comparison = self._compare(run, verdict)
         environment = self._environment(run) | {"signer": self.signer(), "written": finished} | more()
-        self._write_reports(folder, lines, environment)
+        # each step reads the journal for itself, so that a large one isn't in memory twice
+        self._write_reports(folder, read(folder / "journal.jsonl"), environment)
         return environment
 
     def write_again(self, folder: Path, lines: list[Line], verdict: Verdict, environment: dict[str, Any]) -> None:
@@ -190,11 +190,11 @@ class ResultFiles:
             "command": self._typed,
         }
 
-    def _compare(self, run: Run, lines: list[Line], verdict: Verdict) -> dict[str, Any] | None:
+    def _compare(self, run: Run, verdict: Verdict) -> dict[str, Any] | None:
         """Return the comparison with the baseline; None if there is none, or this run measured nothing."""
         if self._baseline is None:
             return None
-        this_run = entry(run.folder.name, lines, verdict)
+        this_run = entry(run.folder.name, read(run.folder / "journal.jsonl"), verdict)
         if not this_run.samples:
             return None
         comparable_runs = [other for other in run.asked.history.entries if other.watched == this_run.watched]

@@ -20,6 +20,7 @@ from urllib.parse import quote
 
 import tenacity
 from proxmoxer.core import SERVICES, ProxmoxResource, ResourceException
+from pydantic_core import from_json
 
 from pytest_pveha.clock import READ, Clock, Deadline, Instant
 from pytest_pveha.errors import (
@@ -552,6 +553,8 @@ class _Serializer:
 
 def _decoded(content: bytes) -> Any:
     """Return the parsed JSON. Raises ValueError also for endless nesting and for NaN, which Perl never writes."""
+    with suppress(ValueError):  # this decoder is faster, but refuses lone surrogates and other encodings
+        return from_json(content, allow_inf_nan=False)
     try:
         return _DECODER.decode(content.decode(json.detect_encoding(content), "surrogatepass"))
     except RecursionError:

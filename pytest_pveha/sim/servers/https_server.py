@@ -18,6 +18,8 @@ from http.server import BaseHTTPRequestHandler
 from itertools import chain
 from logging import getLogger
 from typing import Any, cast
+
+from pydantic_core import to_json
 from urllib.parse import parse_qsl, urlsplit
 
 from pytest_pveha.sim.gate import Gone
@@ -58,7 +60,11 @@ class Reply:
     @classmethod
     def of(cls, document: Any, *, status: int = 200, reason: str = "OK") -> Reply:
         """Return a JSON document."""
-        return cls(status, reason, json.dumps(document, separators=(",", ":")).encode())
+        try:
+            body = to_json(document)  # much faster for the long lists that clients poll
+        except ValueError:  # a lone surrogate
+            body = json.dumps(document, separators=(",", ":")).encode()
+        return cls(status, reason, body)
 
 
 Answer = Callable[[HttpRequest], Reply]
