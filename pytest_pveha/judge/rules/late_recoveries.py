@@ -11,7 +11,7 @@ from pytest_pveha.judge import own_silences, scene
 from pytest_pveha.judge.guest_history import silences
 from pytest_pveha.judge.intervals import ValuePeriod, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
-from pytest_pveha.judge.outages import always_responded, OUTAGE_MEASURES, is_secondary, timing_probes, unasked
+from pytest_pveha.judge.outages import OUTAGE_MEASURES, always_responded, is_secondary, timing_probes, unasked
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
 from pytest_pveha.logbook.kinds import NEVER

@@ -18,9 +18,9 @@ from http.server import BaseHTTPRequestHandler
 from itertools import chain
 from logging import getLogger
 from typing import Any, cast
+from urllib.parse import parse_qsl, urlsplit
 
 from pydantic_core import to_json
-from urllib.parse import parse_qsl, urlsplit
 
 from pytest_pveha.sim.gate import Gone
 from pytest_pveha.sim.servers.ports import PortState, Silence, TcpPort
