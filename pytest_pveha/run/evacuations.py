@@ -13,7 +13,7 @@ from pytest_pveha.faults.safety.objections.storages import would_hang
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.failover.evacuation import Allowance, Evacuation, evacuation
-from pytest_pveha.observe.failover.memory import free_memory
+from pytest_pveha.observe.failover.memory import free_memory, needs
 from pytest_pveha.observe.site_facts import routes
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.observe.site_facts.node_shares import NodeShares, node_shares
@@ -26,6 +26,10 @@ from pytest_pveha.terms.permissions import KEEP_RUNNING, RESTART_TAG
 
 UPDATE_TARGETS = 3
 """How many nodes an update fills with a node's guests before it uses others. A test guest tries each route twice."""
+
+MEMORY_LIMIT, CPU_LIMIT = 0.8, 0.5
+"""The shares of their memory and processors up to which we fill a few targets. Guests grow before they move, and
+every second processor may be only a hyper-thread."""
 
 SMALL = 16 * 2**30
 """Bytes of memory that 10 Gbit/s carry in about the time of HA's rounds around a migration."""
@@ -155,26 +159,41 @@ class Evacuations:
             # ``software`` lacks a node that is offline, so its versions can't be compared
             targets = [target for target in usable if node not in software or self._may_take(node, target)]
             bytes_for_test_guests = {target: self._for_test_guests(node, target) for target in targets}
-            preferred = self._preferred_targets(node, targets)
+            alike = [target for target in targets if software[target] == software.get(node)]
+            candidates = ({*alike} - {node}) or ({*targets} - {node})
+            few = self._few_targets(node, candidates, bytes_for_test_guests)
             if self._inventory.updating:
                 # production may stay away from an updated node for days, so no guest of a target makes room
                 guests_of_node = {sid for sid, home in self._facts.state.running.items() if home == node}
                 allowed = replace(allowed, for_memory=allowed.for_memory & guests_of_node)
             test_guests = {guest.sid for guest in self._own}
-            return evacuation(self._facts, node, bytes_for_test_guests, test_guests, services, preferred, allowed)
+            return evacuation(self._facts, node, bytes_for_test_guests, test_guests, services, alike, allowed, few)
         except SiteError as error:
             self._unread[node] = error
             return Evacuation(node)
 
-    def _preferred_targets(self, node: str, targets: Sequence[str]) -> list[str]:
-        """Return the targets with the node's software. An update fills only the few with the most free memory."""
-        software = self._software
-        same_software = [target for target in targets if software[target] == software.get(node)]
-        if not self._inventory.updating:
-            return same_software
-        candidates = ({*same_software} - {node}) or ({*targets} - {node})
-        free = free_memory(self._facts.state.memory)
-        return sorted(candidates, key=lambda target: (-free.get(target, 0), target))[:UPDATE_TARGETS]
+    def _few_targets(self, node: str, candidates: Collection[str], reserved: Mapping[str, int]) -> list[str]:
+        """Return as few of the candidates as can easily carry the node's load, those with the most free memory first.
+
+        Each target costs a test guest's round trip and a lone first guest, on the way out and on the way home.
+        """
+        state = self._facts.state
+        free = free_memory(state.memory)
+        ranked = sorted(candidates, key=lambda target: (reserved[target] - free.get(target, 0), target))
+        if self._inventory.updating:  # production may have to stay there for days
+            return ranked[:UPDATE_TARGETS]
+        loads = self._facts.loads
+        if not loads.keys() >= {node, *ranked}:
+            return ranked
+        memory_left = float(sum(needs(row) for sid, row in state.guests.items() if state.running.get(sid) == node))
+        cpus_left = loads[node].busy
+        for count, target in enumerate(ranked, 1):
+            total, used = state.memory[target]
+            memory_left -= max(0, MEMORY_LIMIT * total - used)
+            cpus_left -= max(0, CPU_LIMIT * loads[target].cpus - loads[target].busy)
+            if memory_left <= 0 and cpus_left <= 0:
+                return ranked[:count]
+        return ranked
 
     @cached_property
     def _software(self) -> dict[str, routes.Software]:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, NotMet
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.kinds import SnapshotLine
@@ -70,10 +71,16 @@ class SiteStates:
         self.baseline = Baseline(self._observer, running, self._inventory.levels, fresh_results)
         self.addresses = Addresses(self._observer, running)
 
-    def after_staging(self) -> None:
-        """Make the current state the one that tests must leave, after the stage has created or moved guests."""
-        wait_for_moving_services(self._observer)
-        self._observer.site.clock.sleep(STATUS_BROADCAST_DELAY)
+    def after_staging(self, changed_at: int | None = None) -> None:
+        """Make the current state the one that tests must leave, after the stage has created or moved guests.
+
+        Args:
+            changed_at: when the stage made its last change (mono ns); by default just now.
+        """
+        clock = self._observer.site.clock
+        if wait_for_moving_services(self._observer) or changed_at is None:
+            changed_at = clock.now().mono
+        clock.sleep_until(changed_at + round(STATUS_BROADCAST_DELAY * SECOND))
         self.found_by_test = take_with_retries(self._observer, settings_too=True)
         self.baseline = Baseline(self._observer, running_guests(self.found_by_test), self._inventory.levels)
         if self._inventory.updating:  # the nodes' versions differ on purpose during `pveha update`
@@ -103,10 +110,17 @@ def shared_snapshot(observer: Observer) -> Snapshot:
     return once_per_pass(take, partial(take, observer))
 
 
-def wait_for_moving_services(observer: Observer) -> None:
-    """Wait until no HA service moves or starts. A timeout is no error: gate and interlock report its cause."""
+def wait_for_moving_services(observer: Observer) -> bool:
+    """Wait until no HA service moves or starts, and return whether any did.
+
+    A timeout is no error: gate and interlock report its cause.
+    """
+    condition = nobody_moves()
+    if ask(condition.ask, observer).verdict == "yes":
+        return False
     with contextlib.suppress(NotMet, CantTell):
-        wait_until(nobody_moves(), MOVING_SERVICES_TIMEOUT, observer)
+        wait_until(condition, MOVING_SERVICES_TIMEOUT, observer)
+    return True
 
 
 def running_guests(snapshot: Snapshot) -> dict[str, str]:

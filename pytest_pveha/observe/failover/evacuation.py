@@ -91,6 +91,14 @@ class Allowance:
 NO_ALLOWANCE = Allowance()
 
 
+class _Preference(NamedTuple):
+    """The targets that a group tries first."""
+
+    best: Collection[str] = ()
+    few: Collection[str] = ()
+    """Among equally good targets, those that the other guests take too."""
+
+
 class _Placement(NamedTuple):
     moves: dict[str, str]
     no_room: dict[str, int]
@@ -111,6 +119,7 @@ def evacuation(
     services: Sequence[Collection[str]] = (),
     alike: Collection[str] = (),
     allowed: Allowance = NO_ALLOWANCE,
+    few: Collection[str] = (),
 ) -> Evacuation:
     """Decide what becomes of each of the node's guests. Raises SiteError if a fact can't be read.
 
@@ -120,13 +129,15 @@ def evacuation(
         services: the members of each clustered service, which stay apart if they can.
         alike: the nodes with this one's software. They come first, because guests can always return from them.
         allowed: the guests that may be shut down for memory, or restarted, although they could migrate live.
+        few: the nodes that should suffice. A guest goes to another one only if none of them suits it.
     """
     state = facts.state
     targets = sorted(reserved.keys() & state.ha.nodes.keys() - {node})
     leaving = [sid for sid, home in state.running.items() if home == node and sid in state.guests and sid not in own]
 
     choices, immovable = _choices_by_group(facts, leaving, targets)
-    preferred = _preferred(state, node, choices, alike, allowed.restarts)
+    best = _best_targets(state, node, choices, alike, allowed.restarts)
+    preferred = {group: _Preference(best[group], few) for group in choices}
     plan = _Packing(facts, node, choices, reserved, services, preferred).plan(allowed.for_memory, immovable)
     plan = _with_restarts(facts, plan, allowed.restarts, alike)
     crowded = _joining_a_peer(state, plan.moves, services)
@@ -191,7 +202,7 @@ def _groups(sids: Collection[str], company: Callable[[str], frozenset[str]]) -> 
     return sorted(tuple(sorted(group)) for group in groups)
 
 
-def _preferred(
+def _best_targets(
     state: FailoverState, node: str, choices: Choices, alike: Collection[str], restarts: Collection[str]
 ) -> dict[Group, Collection[str]]:
     """Return the targets that each group tries first: the nodes in ``alike``, which have the same software as ``node``.
@@ -210,7 +221,7 @@ def _preferred(
 def _fit(
     facts: MobilityFacts,
     services: Sequence[Collection[str]],
-    preferred: Mapping[Group, Collection[str]],
+    preferred: Mapping[Group, _Preference],
     choices: Choices,
     room: Mapping[str, int],
 ) -> _Placement:
@@ -239,7 +250,7 @@ class _Packing:
     choices: Choices
     reserved: Mapping[str, int]
     services: Sequence[Collection[str]]
-    preferred: Mapping[Group, Collection[str]]
+    preferred: Mapping[Group, _Preference]
 
     def plan(self, allowed: frozenset[str], immovable: Mapping[str, str]) -> Evacuation:
         """Return the node's moves and shutdowns.
@@ -383,7 +394,7 @@ def _place(
     needed: Mapping[str, int],
     room: Mapping[str, int],
     services: Sequence[Collection[str]],
-    preferred: Mapping[Group, Collection[str]],
+    preferred: Mapping[Group, _Preference],
 ) -> dict[str, str]:
     """Return the target of each guest that fits: away from its service's other members, where most memory is free.
 
@@ -406,8 +417,9 @@ def _place(
         choices, key=lambda group: _Turn(choices=len(possible_targets(group)), smallness=-sizes[group])
     ):
         if targets := possible_targets(group):
-            preferred_targets = [node for node in targets if node in preferred.get(group, ())]
-            target = max(preferred_targets or targets, key=free_bytes.__getitem__)
+            for better in preferred.get(group, ()):
+                targets = [node for node in targets if node in better] or targets
+            target = max(targets, key=free_bytes.__getitem__)
             free_bytes[target] -= sizes[group]
             moves |= dict.fromkeys(group, target)
     return moves

@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.cluster.preconditions import Preconditions
+from pytest_pveha.handles.cluster.resources import NodeLoad
 from pytest_pveha.handles.guests import cloud_init, guest_process, guest_volumes, machine_types
 from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
 from pytest_pveha.handles.guests.guest_volumes import ConfiguredVolume
@@ -37,6 +38,10 @@ class MoveFacts:
     @property
     def state(self) -> FailoverState:
         return self._cluster.state
+
+    @property
+    def loads(self) -> dict[str, NodeLoad]:
+        return self._cluster.loads
 
     def read_ahead(self, node: str) -> None:
         """Ask about several of the node's running guests at a time. An error is raised when its answer is needed."""

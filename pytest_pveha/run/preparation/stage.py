@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Set
+from collections.abc import Callable, Collection, Iterator, Mapping, Set
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -12,7 +12,7 @@ from pytest_pveha.clock import SECOND, heed_interrupt
 from pytest_pveha.errors import EvidenceError, PreflightRefused, PvehaError, StopAsked, Unrecorded
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.logbook.journal import of_kind
-from pytest_pveha.logbook.kinds import ChangeLine, FaultInject, Note, OutlookLine, TestOpen, Trial
+from pytest_pveha.logbook.kinds import ChangeLine, Note, OutlookLine, TestOpen, Trial
 from pytest_pveha.logbook.open_runs import open_faults
 from pytest_pveha.observe.failover.evacuation import NO_ALLOWANCE, Allowance, Evacuation
 from pytest_pveha.observe.observer import View
@@ -27,7 +27,7 @@ from pytest_pveha.run.preparation.guests import StageGuests
 from pytest_pveha.run.preparation.late_harm import LateHarm
 from pytest_pveha.run.preparation.servicing import Servicing
 from pytest_pveha.run.preparation.steps import Steps
-from pytest_pveha.run.preparation.trials import Trials
+from pytest_pveha.run.preparation.trials import Trials, nodes_hit
 from pytest_pveha.run.run_journal import RunJournal, writing_for
 from pytest_pveha.scenario.measured_moves import MeasuredMoves
 from pytest_pveha.scenario.objectives import Objectives
@@ -72,9 +72,12 @@ class Stage:
         changes: OpenChanges,
         journal: RunJournal,
         stop_asked: Callable[[], str | None],
-        on_change: Callable[[], None],
+        on_change: Callable[..., None],
     ) -> None:
-        """``on_change`` is called after guests were created or moved, so that tests expect the site's new state."""
+        """``on_change`` is called after guests were created or moved, so that tests expect the site's new state.
+
+        After measured moves, it gets the moment (mono ns) at which the last one ended.
+        """
         self._inventory = inventory
         self._staging = staging
         self._changes = changes
@@ -103,8 +106,12 @@ class Stage:
         """Guest and its identity → how often it has turned up on an emptied node."""
         self._allowed = {planned.node: Allowance.of(planned) for planned in staging.emptied}
         """Node → the stops that the plan has announced for it, without the restarts that have had their turn."""
-        self._returned_at = 0
-        """The journal's length when the last return began."""
+        self._routes_checked_at = 0
+        """The journal's length when we last looked for faults that may have changed a route."""
+        self._boot_ids: Mapping[str, str] = {}
+        """As they were before the last moves."""
+        self._moves_ended: int | None = None
+        """When the moves of the latest evacuation or return ended (mono ns); None unless they were measured."""
         self.addresses: Addresses | None = None
         self.downtime = DowntimeLimit(self._site.clock, {})
         self.return_seconds = 0.0
@@ -309,7 +316,7 @@ class Stage:
             with suppress(Unrecorded):  # a journal that can't be written ends the run anyway
                 Note(f"{node} wasn't emptied, so other nodes are next", not_emptied=node).write_to(self._observer.write)
             raise self._refusals[node]
-        self._on_change()
+        self._on_change(self._moves_ended)
 
     @property
     def not_emptied(self) -> Set[str]:
@@ -327,7 +334,7 @@ class Stage:
         Outdated trials are repeated first. Guests that are shut down get their downtime counted, and tests don't see
         them.
         """
-        began = self._site.clock.now().mono
+        began, self._moves_ended = self._site.clock.now().mono, None
         self._checkpoint()
         if self._production_on(node):
             self._refuse_if_shaken()
@@ -342,8 +349,8 @@ class Stage:
         hold_settings(self._changes, leaving)  # so that HA doesn't move the guests back
         if leaving.guests:
             with self._measured("evacuation", f"The production guests leave {node}, and work on other nodes.", leaving):
-                tested_targets = self._targets_with_tested_route(node)
-                depart(self._moves, leaving, self._check_before_move, tested_targets)
+                self._forget_changed_routes()
+                depart(self._moves, leaving, self._check_before_move)
 
         for stopped in self._changes.of(Stopped):
             self.downtime.stopped(stopped.sid, stopped.since)
@@ -441,21 +448,18 @@ class Stage:
         self._evacuation = replace(self._evacuation, moves=moves)
         return self._evacuation
 
-    def _targets_with_tested_route(self, node: str) -> set[str]:
-        """Return the nodes whose migration route to ``node`` worked in the last return; none after a later fault.
+    def _forget_changed_routes(self) -> None:
+        """Forget the routes of each node that a fault has hit. Only runs that reuse trial results keep the others."""
+        nodes = self._site.nodes.names
+        hit = nodes_hit(self._journal.lines[self._routes_checked_at :], nodes)
+        self._routes_checked_at = len(self._journal.lines)
+        self._moves.forget_routes(hit if self.trials.reuses_results else nodes)
 
-        A move to such a node needs no new migration of a test guest first. Only runs that reuse trial results have any.
-        """
-        if not self.trials.reuses_results:
-            return set()
-        since_return = self._journal.lines[self._returned_at :]
-        if any(of_kind(since_return, FaultInject)):
-            return set()
-        targets = set()
-        for target in self._site.nodes.names:
-            if {node, target} in self._moves.passed_routes:
-                targets.add(target)
-        return targets
+    def _forget_routes_of_rebooted(self, boot_ids: Mapping[str, str]) -> None:
+        """Forget the routes of each node that isn't known to have the same boot as before the last moves."""
+        same = {node for node, _ in boot_ids.items() & self._boot_ids.items()}
+        self._moves.forget_routes(set(self._site.nodes.names) - same)
+        self._boot_ids = boot_ids
 
     def _abandon_evacuation(self, node: str, reason: PreflightRefused) -> None:
         """Refuse to empty the node for the rest of the run, and bring its guests home.
@@ -478,10 +482,12 @@ class Stage:
         opening = TestOpen(step_id, title, {}, self.return_seconds, moves=True)
         with self.steps.announced(description), self.steps.recorded_as_test(opening):
             before = take_with_retries(self._observer)
+            self._forget_routes_of_rebooted(before.boot_ids)
             objectives = Objectives(self._inventory, kind)
             run_id = self._changes.dead_men.run
             with MeasuredMoves(self._observer, run_id, evacuation, before, objectives, self.addresses).watched():
                 yield
+                self._moves_ended = self._site.clock.now().mono
 
     # --- the announced downtime ------------------------------------------------------------------------------------
 
@@ -572,7 +578,7 @@ class Stage:
         """Bring production home. Raises HealFailed if any change other than the test guests remains."""
         self._return_production(within=self._inventory.model.objectives.settle)
         require_undone(self._changes, but_test_guests=True)
-        self._on_change()
+        self._on_change(self._moves_ended)
 
     def _return_production(self, within: float) -> None:
         """Undo the evacuation in force, waiting up to ``within`` seconds for a node that is offline.
@@ -583,8 +589,8 @@ class Stage:
         if evacuation is None:
             return
         self._observer.remove_listener(self._start_overdue_guests)
-        self._returned_at = len(self._journal.lines)
-        self._moves.passed_routes.clear()
+        self._forget_changed_routes()
+        self._moves.forget_routes([evacuation.node])  # whatever its tests have done to it
         self.downtime.started()  # the guests that we shut down start now, which ends their downtime
         self._guests.set_shut_down(())
         obstacle = self._prepare_return(evacuation)
@@ -600,7 +606,7 @@ class Stage:
         (``Unproven``).
         """
         has_displaced_guests = bool(self._changes.of(Moved) or self._changes.of(Stopped))
-        restore_begun = False
+        restore_begun, self._moves_ended = False, None
         try:
             if has_displaced_guests and not self._changes.of(Unproven):
                 title = f"The production guests return to {evacuation.node}, and work there."

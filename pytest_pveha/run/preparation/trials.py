@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
 from pytest_pveha.clock import heed_interrupt
 from pytest_pveha.errors import PreflightRefused, SiteError, Unreachable
@@ -29,13 +29,21 @@ _SPARE_NODES_AND_NETWORKS = frozenset(
 )
 
 
-def may_change_networks(lines: Sequence[Line]) -> bool:
-    """Return whether these lines of a journal have a fault after which a node may reach other networks than before."""
-    harmless = set()
+def nodes_hit(lines: Sequence[Line], nodes: Collection[str]) -> set[str]:
+    """Return the nodes whose software or networks the faults in these lines of a journal may have changed.
+
+    Only a fault that takes its nodes down is known to leave the others alone.
+    """
+    reach: dict[str, Collection[str]] = {}
     for _, plan in of_kind(lines, FaultPlan):
         if plan.type in _SPARE_NODES_AND_NETWORKS:
-            harmless.add(plan.fault)
-    return any(injection.fault not in harmless for _, injection in of_kind(lines, FaultInject))
+            reach[plan.fault] = ()
+        elif plan.about and plan.about.down:
+            reach[plan.fault] = (*plan.about.of, *plan.about.down, *plan.about.hung)
+    hit = set[str]()
+    for _, injection in of_kind(lines, FaultInject):
+        hit.update(reach.get(injection.fault, nodes))
+    return hit
 
 
 class Trials:
@@ -108,7 +116,7 @@ class Trials:
         Only trials on which moves depend count: all of them after a new fault of a node or a network, otherwise those
         that an error aborted.
         """
-        after_fault = may_change_networks(self._journal.lines[self._up_to_date_at :])
+        after_fault = nodes_hit(self._journal.lines[self._up_to_date_at :], self._observer.site.nodes.names)
         due = []
         for trial in self.planned:
             if trial.guards_moves and (after_fault or trial.name in self._aborted):

@@ -5,7 +5,7 @@ Only the guests that make room on a target are shut down before the moves.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import groupby
 
 from pytest_pveha.clock import SECOND, heed_interrupt
@@ -40,16 +40,8 @@ def hold_settings(changes: OpenChanges, evacuation: Evacuation) -> None:
         hold(site, setting)
 
 
-def depart(
-    guarded_moves: GuardedMoves,
-    evacuation: Evacuation,
-    may_go: Callable[[], None],
-    just_tried: Collection[str] = (),
-) -> None:
+def depart(guarded_moves: GuardedMoves, evacuation: Evacuation, may_go: Callable[[], None]) -> None:
     """Move the node's guests away, and shut down those that can't move. ``may_go`` raises if the run is to end.
-
-    Args:
-        just_tried: the nodes whose routes to and from this one need no further trial.
 
     Raises:
         PreflightRefused: a guest couldn't leave or was harmed. What was done so far is among the open changes.
@@ -62,7 +54,7 @@ def depart(
         if why := str(trouble):
             raise refusal(RUN_ENDED if trouble.harm else NOT_EMPTIED, f"{node} couldn't be emptied", details=why)
 
-    require(guarded_moves.try_routes(node, set(evacuation.moves.values()).difference(just_tried), may_go))
+    require(guarded_moves.try_routes(node, evacuation.moves.values(), may_go))
     # these guests of the target nodes are shut down to free memory
     if evacuation.elsewhere:
         require(_make_room(guarded_moves, evacuation, may_go))

@@ -29,6 +29,9 @@ from pytest_pveha.terms.move_harm import AUDIT, CRASHED, UNSEEN
 FIRST_SETTLES, SETTLES = 20.0, 10.0
 """Seconds for which the first production guest of a route must work on its new node, and any other guest."""
 
+_Ends = dict[str, routes.Software]
+"""The two nodes of a route → their software."""
+
 
 @dataclass(slots=True)
 class MoveTrouble:
@@ -102,8 +105,8 @@ class GuardedMoves:
         """Goes on watching the guests that have worked since their move."""
         self.restarts = Restarts(self._observer)
         """Follows the boots of the guests that we have stopped."""
-        self.passed_routes: set[frozenset[str]] = set()
-        """The pairs of nodes between which a test guest has migrated in both directions."""
+        self.passed_routes: dict[frozenset[str], _Ends] = {}
+        """Two nodes between which a test guest has migrated in both directions → their software at that time."""
 
     def prepare(self, row: GuestRow, target: str, group: str = "") -> PlannedMove:
         """Plan how a running guest moves to the target. Raises SiteError if the site doesn't respond."""
@@ -113,12 +116,16 @@ class GuardedMoves:
     def try_routes(self, node: str, others: Iterable[str], may_go: Callable[[], None] = lambda: None) -> MoveTrouble:
         """Migrate a test guest from the node to each of the others and back, and stop at the first trouble.
 
+        A route that has passed is left out until an end has other software, or ``forget_routes`` names it.
+
         HA ignores the guest meanwhile. Raises SiteError.
         """
-        tours: dict[str, list[str]] = {}
-        for other in self._two_way_targets(node, set(others)):
+        tours: dict[str, dict[str, _Ends]] = {}
+        for other, ends in self._two_way_routes(node, set(others)).items():
+            if self.passed_routes.get(frozenset(ends)) == ends:
+                continue
             if sid := self._test_guest_for(node, other):
-                tours.setdefault(sid, []).append(other)
+                tours.setdefault(sid, {})[other] = ends
             else:
                 self._note(f"no test guest can try the route between {node} and {other}")
         trouble = MoveTrouble()
@@ -133,13 +140,18 @@ class GuardedMoves:
             self.changes.close(held)
         return trouble
 
+    def forget_routes(self, nodes: Iterable[str]) -> None:
+        """Have the routes from and to these nodes tried again."""
+        for node in nodes:
+            self.passed_routes = {route: ends for route, ends in self.passed_routes.items() if node not in route}
+
     def _make_tour(
-        self, sid: str, home: str, others: Sequence[str], trouble: MoveTrouble, may_go: Callable[[], None]
+        self, sid: str, home: str, tour: Mapping[str, _Ends], trouble: MoveTrouble, may_go: Callable[[], None]
     ) -> None:
-        """Migrate the test guest to each of the other nodes and home again, and note the routes that have passed."""
-        good_legs = []
+        """Migrate the test guest to each node of the tour and home again, and note the routes that have passed."""
         ring = RingWatch(self._observer)
-        for other in others:
+        for other, ends in tour.items():
+            good_legs = 0
             for target in (other, home):
                 may_go()
                 row = self._site.cluster.guests().get(sid)
@@ -148,13 +160,10 @@ class GuardedMoves:
                 watch = self._start_watch(self.prepare(row, target), SETTLES)
                 self._move_and_watch([watch], [], trouble)
                 self._read_journals(ring)
-                if watch.works:
-                    good_legs.append((row.node, target))
-        if trouble.has_occurred:
-            return
-        for source, target in good_legs:
-            if (target, source) in good_legs:
-                self.passed_routes.add(frozenset((source, target)))
+                if watch.works and {row.node, target} == ends.keys():
+                    good_legs += 1
+            if good_legs == 2 and not trouble.has_occurred:
+                self.passed_routes[frozenset(ends)] = ends
 
     def move_all(
         self, planned: Sequence[PlannedMove], *, leaving: bool, may_go: Callable[[], None] = lambda: None
@@ -284,10 +293,10 @@ class GuardedMoves:
         row = self._site.cluster.guests().get(held.sid)
         return row is not None and self._site.cluster.guest_status(held.sid, row.node) == "running"
 
-    def _two_way_targets(self, node: str, others: set[str]) -> list[str]:
-        """Return those of ``others`` whose software lets a guest migrate there from the node, and back."""
+    def _two_way_routes(self, node: str, others: set[str]) -> dict[str, _Ends]:
+        """Return those of ``others`` whose software lets a guest migrate there and back, each with both ends."""
         if not others:
-            return []
+            return {}
         software = routes.read_patiently(self._observer, node, *others)
         at_opening = self._observer.found_software
         managers = {name: packages[routes.MANAGER] for name, packages in software.items()}
@@ -298,7 +307,7 @@ class GuardedMoves:
             )
             return not is_older and not one_way(managers, node, other)
 
-        return sorted(filter(is_open, others))
+        return {other: {node: software[node], other: software[other]} for other in sorted(filter(is_open, others))}
 
     def _test_guest_for(self, node: str, other: str) -> str | None:
         """Return a running test guest that can migrate between both nodes, if possible one on shared storage."""

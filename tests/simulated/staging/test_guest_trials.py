@@ -99,7 +99,7 @@ class Tried:
         inventory = load(Path("unit.yml"), json.dumps(INVENTORY | (blocks or {})).encode())
         inventory = replace(inventory, updating=self.updating)
         staging, journal = Staging(trials=(self.plan(kind),)), SimpleNamespace(test=None, lines=self.lines)
-        self.stage = Stage(inventory, staging, self.changes, journal, lambda: None, lambda: None)
+        self.stage = Stage(inventory, staging, self.changes, journal, lambda: None, lambda *_: None)
         before = self.played.contents()
         results = self.stage.run_trials(node)
         assert self.played.contents() == before

@@ -69,7 +69,7 @@ class Night:
         planned = Evacuations(inventory, self.site, own, allowed=None if announces else Allowance()).of(HOME)
         journal = SimpleNamespace(test=None, lines=self.lines)
         staging = Staging(own, emptied=(planned,))
-        self.stage = Stage(inventory, staging, self.changes, journal, lambda: self.stop, lambda: None)
+        self.stage = Stage(inventory, staging, self.changes, journal, lambda: self.stop, lambda *_: None)
         self.stage._measured = lambda *_: nullcontext()
         self.stage.limit_downtime(plan_kit.downtime(planned.guests, downtime))
         self.stage.create_guests()

@@ -31,7 +31,7 @@ def refused(night):
 
 @pytest.mark.slow
 def test_a_test_guest_takes_each_route_first_and_then_the_least_important_guest():
-    night = Night(*FOUR)
+    night = Night(*(one | {"memory_bytes": 13 * 2**30} for one in FOUR))  # they need both other nodes
     night.empty()
     out = len(night.truth)
     assert night.end() == []
@@ -89,10 +89,10 @@ def test_no_guest_follows_one_that_freezes_on_its_way_home():
 
 
 @pytest.mark.slow
-def test_a_vlan_that_is_missing_on_one_node_cuts_off_one_guest():
+def test_a_vlan_that_is_missing_on_the_target_cuts_off_one_guest():
     tagged = {vmid: {"net0": f"virtio=BC:24:11:00:01:{vmid - 100},bridge=vmbr0,tag=20"} for vmid in range(112, 118)}
     night = Night(*(guest(vmid, ha=vmid in tagged) for vmid in range(110, 118)), config=tagged, links=2)
-    night.sim.replace("guest_reachable", lambda _, one, node: not (one.vmid in tagged and node.name == "pve3"))
+    night.sim.replace("guest_reachable", lambda _, one, node: not (one.vmid in tagged and node.name != HOME))
     refused(night)
     assert (len(night.harm), night.end()) == (1, [])
 

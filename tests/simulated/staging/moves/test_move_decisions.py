@@ -11,6 +11,7 @@ import pytest
 
 from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.guest import GuestMoved
+from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.cluster.preconditions import Preconditions
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
@@ -49,6 +50,28 @@ def shutdowns(site: Moving) -> dict[str, str]:
 
 
 # --- where a guest can go
+
+
+@pytest.mark.parametrize(
+    ("gib", "busy", "targets"),
+    [(8, 1.0, {"pve2"}), (13, 1.0, {"pve2", "pve3"}), (8, 3.0, {"pve2", "pve3"})],
+    ids=["one suffices", "it would be nearly full", "its processors would be too busy"],
+)
+def test_a_node_is_emptied_onto_as_few_others_as_carry_it_easily(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, gib: int, busy: float, targets: set[str]
+) -> None:
+    """Each node has 64 GiB and 8 processors."""
+    site = Moving(tmp_path, *(guest(vmid, memory_bytes=gib * GIB) for vmid in range(110, 114)))
+    loads = {name: replace(load, busy=busy) for name, load in site.site.cluster.loads().items()}
+    monkeypatch.setattr(Cluster, "loads", lambda *_: loads)
+    assert set(moves(site).values()) == targets
+
+
+def test_only_a_guest_that_cannot_follow_the_others_goes_to_a_further_node(tmp_path: Path) -> None:
+    site = Moving(tmp_path, guest(), guest(111), guest(112))
+    site.replace("bridges", lambda bridges, node: bridges if node.name == "pve2" else [*bridges, "vmbr1"])
+    site.configure(111, net1=PRIVATE)
+    assert moves(site) == {"vm:110": "pve2", "vm:111": "pve3", "vm:112": "pve2"}
 
 
 @pytest.mark.parametrize(
@@ -165,11 +188,11 @@ def test_a_fact_that_cannot_be_read_shuts_nothing_down(site: Moving, question: s
 
 
 def test_guests_on_a_bridge_without_a_port_move_together(tmp_path: Path) -> None:
-    site = Moving(tmp_path, guest(), guest(111), guest(112))
+    site = Moving(tmp_path, guest(), guest(111), guest(112, memory_bytes=50 * GIB))
     site.replace("bridges", lambda bridges, node: [*bridges, "vmbr1"])
     site.configure(110, net1=PRIVATE)
     site.configure(111, net1=PRIVATE)
-    assert moves(site) == {"vm:110": "pve2", "vm:111": "pve2", "vm:112": "pve3"}
+    assert moves(site) == {"vm:110": "pve3", "vm:111": "pve3", "vm:112": "pve2"}
     assert site.evacuations().of("pve1").together == (("vm:110", "vm:111"),)
 
 

@@ -76,4 +76,4 @@ def test_a_test_guest_that_ha_is_still_recovering_tries_no_route_and_has_not_cra
     monkeypatch.setattr(GuardedMoves, "_runs", lambda moves, row: True)  # the cluster's list lags
     moves = GuardedMoves(night.changes, {})
     assert not str(moves.try_routes(HOME, ["pve1"]))
-    assert (night.harm, moves.passed_routes, night.where(TEST_GUEST)) == ([], set(), None)
+    assert (night.harm, moves.passed_routes, night.where(TEST_GUEST)) == ([], {}, None)

@@ -16,7 +16,7 @@ def replace_runner(night: Night) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seconds", [5, 25, 45, 65])
+@pytest.mark.parametrize("seconds", [5, 15, 25, 45])
 def test_a_guest_that_is_replaced_during_the_evacuation_leaves_too(seconds: int) -> None:
     night = Night(guest(110), guest(RUNNER))
     night.sim.after(seconds, lambda: replace_runner(night))
