@@ -199,7 +199,9 @@ def find(method: str, path: str, version: str) -> tuple[Route, dict[str, str]]:
         match = entry.pattern.fullmatch(path)
         if match and entry.method == method and versions.has(version, entry.since):
             return entry, match.groupdict()
-    raise ApiError(501, f"Method '{method} {path}' not implemented")
+    is_of_another_version = any(entry.method == method and entry.pattern.fullmatch(path) for entry in ROUTES)
+    by_whom = "" if is_of_another_version else " by the simulator; a real node may have it"
+    raise ApiError(501, f"Method '{method} {path}' not implemented{by_whom}")
 
 
 def asked(act: Callable[[], str]) -> str:

@@ -57,6 +57,8 @@ class Result:
     then: Callable[[], Result] | None = None
 
 
+NOT_SIMULATED = "the simulator lacks it; a real node may have it"
+
 _LAST_ACT = Result()
 """The command was the machine's last act. Not raised while the world is held, since the site must notice it first."""
 
@@ -121,6 +123,7 @@ class Process:
         self._world = world
         self._node = node
         missing = world.points.ask("missing_tools", frozenset(node.spec.missing_tools), node)
+        self._played = commands
         self._commands = {name: commands[name] for name in commands if name not in missing} if missing else commands
         self._stdin = stdin
         self._umask = umask
@@ -306,7 +309,8 @@ class Process:
         command = self._commands.get(name.rpartition("/")[2] if name.startswith("/") else name)
         if command is None:
             missing = "No such file or directory" if "/" in name else "command not found"
-            return Result(127, err=f"bash: line 1: {name}: {missing}\n")
+            remark = "" if name.rpartition("/")[2] in self._played else f" ({NOT_SIMULATED})"
+            return Result(127, err=f"bash: line 1: {name}: {missing}{remark}\n")
         while True:
             call = Invocation(self._facts, args, stdin, self._commands, env, self._umask)
             try:

@@ -49,6 +49,9 @@ def run(world: Core, guest: Guest, words: Sequence[str]) -> tuple[int, str, str]
         case ["systemctl", "is-system-running"]:
             has_failed = any(unit.state == "failed failed" for unit in guest_services.units(world, guest))
             return (1, "degraded\n", "") if has_failed else (0, "running\n", "")
+        case ["systemctl", "enable", *names]:
+            unknown = guest_services.enable(world, guest, names)
+            return (1, "", f"Failed to enable unit: Unit {unknown[0]} does not exist\n") if unknown else (0, "", "")
         case ["systemctl", "list-units", *_]:
             return 0, guest_listings.list_units(world, guest), ""
         case ["systemctl", "show", *more]:

@@ -5,7 +5,7 @@ Each system opens one port early and one at the end of its boot. ``GuestSpec.ser
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
@@ -114,6 +114,17 @@ def units(world: Core, guest: Guest) -> list[Unit]:
     for name in world.points.ask("failed_units", usual, guest):
         by_name[name] = replace(by_name.get(name, Unit(name)), state="failed failed")
     return list(by_name.values())
+
+
+def enable(world: Core, guest: Guest, names: Sequence[str]) -> list[str]:
+    """Let those of these units start at boot that somebody has started by hand. Return the unknown names."""
+    services = []
+    for service in guest.spec.services:
+        is_meant = service.starts == "by hand" and _name_of(world, guest, service) in names
+        services.append(replace(service, starts="yes") if is_meant else service)
+    guest.spec = replace(guest.spec, services=tuple(services))
+    known = {unit.name for unit in units(world, guest)}
+    return [name for name in names if name not in known]
 
 
 def _of_system(world: Core, guest: Guest) -> list[Socket]:

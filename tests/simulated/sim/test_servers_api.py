@@ -142,7 +142,8 @@ def test_groups_are_gone(site: Site) -> None:
 
 def test_what_does_not_exist(site: Site) -> None:
     """Unknown paths, nodes and guests are refused in PVE's words."""
-    assert site.ask("/cluster/nonsense")[:2] == (501, "Method 'GET /cluster/nonsense' not implemented")
+    lacking = "Method 'GET /cluster/nonsense' not implemented by the simulator; a real node may have it"
+    assert site.ask("/cluster/nonsense")[:2] == (501, lacking)
     status, reason, _ = site.ask("/nodes/pve9/status")
     assert status == 500
     assert reason.startswith("hostname lookup 'pve9' failed")

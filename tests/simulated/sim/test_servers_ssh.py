@@ -111,7 +111,8 @@ def shell(gate: PlayingGate, line: str, node: str = "pve1") -> Result:
 def test_a_command_over_ssh(site: Site) -> None:
     """Output, errors and exit status come back apart."""
     assert site.run("hostname") == (0, "pve1\n", "")
-    assert site.run("frobnicate") == (127, "", "bash: line 1: frobnicate: command not found\n")
+    lacking = "bash: line 1: frobnicate: command not found (the simulator lacks it; a real node may have it)\n"
+    assert site.run("frobnicate") == (127, "", lacking)
     assert site.run("echo one; false", "pve2") == (1, "one\n", "")
 
 

@@ -4,9 +4,11 @@ those with a quorum device, and where nothing runs, on corosync 3.1.7 with coros
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 from pytest_pveha.sim.servers.commands.acts import attempt
-from pytest_pveha.sim.servers.commands.registry import command, option
+from pytest_pveha.sim.servers.commands.pvesh import pvesh
+from pytest_pveha.sim.servers.commands.registry import command, option, unknown_command
 from pytest_pveha.sim.servers.facts import NodeFacts, date_text
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world import versions
@@ -92,7 +94,7 @@ def _pvecm(call: Invocation) -> Result:
         case ["mtunnel", "--get_migration_ip"]:  # the network must be named
             return Result(255, err="Use of inherited AUTOLOAD for non-method PVE::CLI::pvecm::cfs_read_file()\n")
         case _:
-            return Result(255, err="ERROR: unknown command 'pvecm " + " ".join(call.args) + "'\n")
+            return unknown_command("pvecm", call.args)
 
 
 @command("corosync-quorumtool")
@@ -173,6 +175,10 @@ def _ha_manager(call: Invocation) -> Result:
             return attempt(lambda: call.facts.world.set_failback(call.facts.node.name, sid, int(value)))
         case ["set", sid, "--delete", "failback"] if versions.has(call.facts.world.spec.version, versions.RULES):
             return attempt(lambda: call.facts.world.set_failback(call.facts.node.name, sid, None))
+        case ["add", sid, *options]:
+            return pvesh(replace(call, args=["create", "/cluster/ha/resources", "--sid", sid, *options]))
+        case ["set", sid, "--state", state]:
+            return pvesh(replace(call, args=["set", f"/cluster/ha/resources/{sid}", "--state", state]))
         case ["crm-command", *words]:
             return _crm_command(call.facts, words)
         case ["rules", "remove", name] if versions.has(call.facts.world.spec.version, versions.RULES):
@@ -181,7 +187,7 @@ def _ha_manager(call: Invocation) -> Result:
             given = {key: option(words, f"--{key}") for key in ("resources", "nodes", "affinity", "strict")}
             return attempt(lambda: call.facts.world.add_rule(call.facts.node.name, kind, name, given))
         case _:
-            return Result(255, err="ERROR: unknown command 'ha-manager " + " ".join(call.args) + "'\n")
+            return unknown_command("ha-manager", call.args)
 
 
 def _crm_command(facts: NodeFacts, words: list[str]) -> Result:
@@ -196,7 +202,7 @@ def _crm_command(facts: NodeFacts, words: list[str]) -> Result:
         case ["arm-ha"] if versions.has(facts.world.spec.version, versions.DISARM):
             line = "arm-ha"
         case _:
-            return Result(255, err="ERROR: unknown command 'ha-manager crm-command " + " ".join(words) + "'\n")
+            return unknown_command("ha-manager crm-command", words)
     return _queue(facts, line)
 
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
 from pytest_pveha.sim.servers.commands.acts import attempt
+from pytest_pveha.sim.servers.commands.disk_moves import move_disk
 from pytest_pveha.sim.servers.commands.new_guests import (
     clone,
     create,
@@ -15,7 +17,7 @@ from pytest_pveha.sim.servers.commands.new_guests import (
     with_macs,
     with_new_drives,
 )
-from pytest_pveha.sim.servers.commands.registry import command, long_options
+from pytest_pveha.sim.servers.commands.registry import command, long_options, option, unknown_command
 from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world import bridges
@@ -30,6 +32,10 @@ def _qm(call: Invocation) -> Result:
         guest for guest in facts.world.guests.values() if facts.view.config_nodes.get(guest.vmid) == facts.node.name
     ]
     match call.args:
+        case ["disk", "move", vmid, *words]:
+            return _qm(replace(call, args=["move-disk", vmid, *words]))
+        case ["guest", "exec", vmid, *words]:
+            return _qm(replace(call, args=["guest-exec", vmid, *words]))
         case ["list"]:
             return Result(out=_guest_table(facts, [guest for guest in here if guest.kind == "vm"]))
         case ["exec", vmid, "--", *words]:
@@ -45,7 +51,16 @@ def _qm(call: Invocation) -> Result:
             guest = next((guest for guest in here if str(guest.vmid) == vmid), None)
             if result := _no_such_guest(facts, vmid) if guest is None else _about(facts, guest, [verb, *words]):
                 return result
-    return Result(255, err="ERROR: unknown command 'qm " + " ".join(call.args) + "'\n")
+    return unknown_command("qm", call.args)
+
+
+@command("lxc-wait")
+def _lxc_wait(call: Invocation) -> Result:
+    vmid = option(call.args, "-n") or ""
+    guest = call.facts.world.guests.get(int(vmid)) if vmid.isdecimal() else None
+    if guest is None or option(call.args, "-s") != "STOPPED":
+        return unknown_command("lxc-wait", call.args)
+    return Result(until=lambda: call.facts.node.name not in guest.processes)
 
 
 @command("qmrestore")
@@ -76,6 +91,12 @@ def _about(facts: NodeFacts, guest: Guest, words: list[str]) -> Result | None:
             return Result(out=f"status: {'running' if facts.node.name in guest.processes else 'stopped'}\n")
         case ["config"]:
             return Result(out="".join(f"{key}: {value}\n" for key, value in sorted(config_of(world, guest).items())))
+        case ["wait"]:
+            return Result(until=lambda: facts.node.name not in guest.processes)
+        case ["move-disk" | "move-volume", key, storage, *options]:
+            return move_disk(facts, guest, key, storage, delete=long_options(options).get("delete") == "1")
+        case ["guest-exec", "--", *program]:
+            return _agent_exec(facts, guest, program)
         case ["unlock"]:
             return attempt(partial(world.restores.unlock, guest))
         case ["destroy", *options]:
@@ -154,6 +175,15 @@ def _exec(call: Invocation, vmid: str, words: list[str]) -> Result:
     if process is None:
         return Result(255, err=f"container '{vmid}' not running!\n")
     return Result(*facts.world.canaries.run(guest, process, words, call.input))
+
+
+def _agent_exec(facts: NodeFacts, guest: Guest, words: list[str]) -> Result:
+    """Run a program through a VM's agent. qm prints its result, and succeeds whatever that is (PVE/CLI/qm.pm)."""
+    process = guest.processes.get(facts.node.name)
+    if process is None or not process.agent_up:
+        return Result(255, err="QEMU guest agent is not running\n")
+    status, out, err = facts.world.canaries.run(guest, process, words, "")
+    return Result(out=json.dumps({"exitcode": status, "exited": 1, "out-data": out, "err-data": err}) + "\n")
 
 
 def _no_such_guest(facts: NodeFacts, vmid: str) -> Result:

@@ -19,7 +19,7 @@ from pytest_pveha.sim.world.configs import CREATE, DISK, NETWORK, config_of, new
 from pytest_pveha.sim.world.model import Guest
 
 _MIB = 1 << 20
-_COPYING = 200 * _MIB
+COPYING = 200 * _MIB
 """Bytes a second."""
 _BOOT = 6.0
 
@@ -36,7 +36,7 @@ def create(facts: NodeFacts, vmid: int, given: dict[str, str]) -> Result:
         meta = f"creation-qemu=10.1.2,ctime={int(facts.now)}"
         guest.config, guest.lock = {"boot": " ", "meta": meta, **ids, **with_macs(facts, given)}, ""
 
-    return _task(facts, "qmcreate", vmid, 1.0, written)
+    return task_of(facts, "qmcreate", vmid, 1.0, written)
 
 
 def create_container(facts: NodeFacts, vmid: int, given: dict[str, str]) -> Result:
@@ -53,7 +53,7 @@ def create_container(facts: NodeFacts, vmid: int, given: dict[str, str]) -> Resu
     def unpacked() -> None:
         guest.config, guest.lock = {**given, "rootfs": f"{_attach(facts, guest, size)},size={size // _MIB}M"}, ""
 
-    return _task(facts, "vzcreate", vmid, 2.0, unpacked)
+    return task_of(facts, "vzcreate", vmid, 2.0, unpacked)
 
 
 def with_new_drives(facts: NodeFacts, guest: Guest, given: dict[str, str]) -> dict[str, str]:
@@ -86,7 +86,7 @@ def import_disk(facts: NodeFacts, guest: Guest, given: dict[str, str]) -> Result
         guest.config = {**(guest.config or {}), **given, key: drive}
         return Result(out=f"{key}: successfully created disk '{drive}'\n")
 
-    return Result(wait=1.0 + size / _COPYING, then=attached)
+    return Result(wait=1.0 + size / COPYING, then=attached)
 
 
 def clone(facts: NodeFacts, template: Guest, vmid: int, given: dict[str, str]) -> Result:
@@ -107,7 +107,7 @@ def clone(facts: NodeFacts, template: Guest, vmid: int, given: dict[str, str]) -
         ids = {"smbios1": f"uuid={new_uuid(world)}", "vmgenid": new_uuid(world)} if is_vm else {}
         guest.config, guest.lock = {**config, **ids, "description": given.get("description", "")}, ""
 
-    return _task(facts, "qmclone" if is_vm else "vzclone", template.vmid, 1.0 + size / _COPYING, copied)
+    return task_of(facts, "qmclone" if is_vm else "vzclone", template.vmid, 1.0 + size / COPYING, copied)
 
 
 @command("vzdump")
@@ -128,8 +128,8 @@ def _vzdump(call: Invocation) -> Result:
         world.pbs.add(guest, config, began, verification=None)
         world.points.tell("guest_backed_up", guest)
 
-    seconds = world.points.ask("backup_seconds", 2.0 + guest.spec.disk_bytes / _COPYING, guest)
-    return _task(call.facts, "vzdump", guest.vmid, seconds, saved)
+    seconds = world.points.ask("backup_seconds", 2.0 + guest.spec.disk_bytes / COPYING, guest)
+    return task_of(call.facts, "vzdump", guest.vmid, seconds, saved)
 
 
 def with_macs(facts: NodeFacts, given: dict[str, str]) -> dict[str, str]:
@@ -173,7 +173,7 @@ def _attach(facts: NodeFacts, guest: Guest, size: int) -> str:
     return volume(facts.world.storages.of(guest), guest)
 
 
-def _task(facts: NodeFacts, kind: str, vmid: int, seconds: float, finish: Callable[[], None]) -> Result:
+def task_of(facts: NodeFacts, kind: str, vmid: int, seconds: float, finish: Callable[[], None]) -> Result:
     task = facts.world.open_task(facts.node, kind, str(vmid), "root@pam")
 
     def end() -> None:

@@ -9,7 +9,7 @@ from pytest_pveha.sim.servers.api_registry import ROOT
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, Listing, find
 from pytest_pveha.sim.servers.commands.registry import command
 from pytest_pveha.sim.servers.facts import NodeFacts
-from pytest_pveha.sim.servers.shell import Invocation, Result
+from pytest_pveha.sim.servers.shell import NOT_SIMULATED, Invocation, Result
 
 _METHODS = {"get": "GET", "set": "PUT", "create": "POST", "delete": "DELETE"}
 
@@ -25,7 +25,7 @@ def _options(args: Sequence[str]) -> dict[str, str]:
 
 
 @command("pvesh")
-def _pvesh(call: Invocation) -> Result:
+def pvesh(call: Invocation) -> Result:
     if len(call.args) < 2 or (verb := call.args[0]) not in _METHODS:
         return Result(255, err=f"pvesh: only {', '.join(_METHODS)} are played\n")
     path, world, node = call.args[1], call.facts.world, call.facts.node
@@ -33,7 +33,7 @@ def _pvesh(call: Invocation) -> Result:
     try:
         route, parts = find(_METHODS[verb], path, world.spec.version)
     except ApiError:
-        return Result(1, err=f"No '{verb}' handler defined for '{path}'\n")
+        return Result(1, err=f"No '{verb}' handler defined for '{path}' ({NOT_SIMULATED})\n")
     if parts.get("node", node.name) not in (node.name, "localhost"):
         other = world.nodes.get(parts["node"])
         if other is None or other.nodeid not in world.view_members(node):

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from pytest_pveha.sim.servers.shell import Command, Invocation, Result, are_words_of_poll
+from pytest_pveha.sim.servers.shell import NOT_SIMULATED, Command, Invocation, Result, are_words_of_poll
 from pytest_pveha.sim.world.witness import TruthRecorder
 
 COMMANDS: dict[str, Command] = {}
@@ -32,6 +32,11 @@ def _as_ours(witness: TruthRecorder, step: Callable[[], Result]) -> Result:
     with witness.obeying():
         result = step()
     return result if result.then is None else replace(result, then=partial(_as_ours, witness, result.then))
+
+
+def unknown_command(tool: str, args: list[str]) -> Result:
+    """Return Proxmox's error, and that the simulator may be to blame."""
+    return Result(255, err=f"ERROR: unknown command '{' '.join([tool, *args])}' ({NOT_SIMULATED})\n")
 
 
 def option(args: list[str], *names: str) -> str | None:

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 
 from pytest_pveha.sim.servers import api_backups
 from pytest_pveha.sim.servers.api_registry import ROOT, ApiError, Call
-from pytest_pveha.sim.servers.commands.registry import command, option
+from pytest_pveha.sim.servers.commands.registry import command, option, unknown_command
 from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.luns import LunPath, sessions
 from pytest_pveha.sim.servers.mounts import mounts
@@ -37,7 +37,7 @@ def _pvesm(call: Invocation) -> Result:
     if call.args[:1] == ["free"] and len(call.args) == 2:
         return _free(call.facts, call.args[1])
     if call.args[:1] != ["status"]:
-        return Result(255, err="ERROR: unknown command 'pvesm " + " ".join(call.args) + "'\n")
+        return unknown_command("pvesm", call.args)
     facts, wanted = call.facts, option(call.args[1:], "--storage", "-storage")
     stores = [storage for storage in facts.world.storages if wanted in (None, storage.name)]
     width = max(len(storage.name) for storage in stores) + 1 if stores else 5
@@ -140,12 +140,12 @@ def _change_job(facts: NodeFacts, args: list[str]) -> Result:
             world.replication.add(Job(guest, int(number), target, guest.config_node, schedule, _SYNC))
         case ["run", *options] if job := jobs.get(option(options, "--id") or ""):
             return _run_job(facts, job, _LOCK_WAIT)
-        case ["disable", name] if name in jobs:
-            jobs[name].disable = True
+        case ["disable" | "enable" as verb, name] if name in jobs:
+            jobs[name].disable = verb == "disable"
         case ["delete", name, "--force=1"]:
             jobs.pop(name, None)
         case _:
-            return Result(255, err="ERROR: unknown command 'pvesr " + " ".join(args) + "'\n")
+            return unknown_command("pvesr", args)
     return Result()
 
 

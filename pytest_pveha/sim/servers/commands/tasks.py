@@ -6,7 +6,7 @@ import json
 from typing import Any
 
 from pytest_pveha.sim.servers.api_tasks import listed
-from pytest_pveha.sim.servers.commands.registry import command, option
+from pytest_pveha.sim.servers.commands.registry import command, option, unknown_command
 from pytest_pveha.sim.servers.facts import NodeFacts, clock_text
 from pytest_pveha.sim.servers.shell import Invocation, Result
 
@@ -16,7 +16,7 @@ _FILTERS = ("source", "vmid", "typefilter", "userfilter", "since", "until", "sta
 @command("pvenode")
 def _pvenode(call: Invocation) -> Result:
     if call.args[:2] != ["task", "list"]:
-        return Result(255, err="ERROR: unknown command 'pvenode " + " ".join(call.args) + "'\n")
+        return unknown_command("pvenode", call.args)
     given = {name: value for name in _FILTERS if (value := option(call.args[2:], f"--{name}")) is not None}
     rows = [{**row, "status": _outcome(row)} for row in listed(call.facts.node, given).data]
     if option(call.args, "--output-format") == "json":
