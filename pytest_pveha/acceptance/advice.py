@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,18 +17,22 @@ from pytest_pveha.errors import EvidenceError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.results.history.present_site import PresentSite
 from pytest_pveha.terms.completeness import Completeness, NextStep
+from pytest_pveha.terms.repairs import Repair
 
 
-def next_steps(reports: Path, status: Status, signing_key: Path | None = None) -> tuple[NextStep, ...]:
+def next_steps(
+    reports: Path, status: Status, signing_key: Path | None = None, seen: Sequence[Repair] = ()
+) -> tuple[NextStep, ...]:
     """Return a record's next steps. Raises EvidenceError if the site has no intact run.
 
     Args:
         signing_key: the one on the command line, which the next commands get too.
+        seen: the repairs of the record's look at the cluster.
     """
     commands = NextCommands(status.evidence.inventory, reports, signing_key)
     if not status.evidence.runs:
         raise _no_runs(status.evidence, commands)
-    return tuple(steps(status, commands))
+    return tuple(steps(status, commands, seen))
 
 
 def after_run(
@@ -36,7 +41,7 @@ def after_run(
     """Return how far the site has come with the run in that folder, which needs a verdict, but no seal yet."""
     status = status_after(folder, inventory, present, LiveClock().utc())
     commands = NextCommands(inventory, folder.parents[1], signing_key)
-    return replace(completeness(status), steps=tuple(steps(status, commands)))
+    return replace(completeness(status), steps=tuple(steps(status, commands, status.evidence.present.repairs)))
 
 
 def _no_runs(site: Evidence, commands: NextCommands) -> EvidenceError:

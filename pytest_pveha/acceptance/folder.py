@@ -118,7 +118,7 @@ def write_record(
             inventory, archive, present, now, writer, accepted=accepted, withdrawn=withdrawn, earlier=earlier
         )
         status = inputs.status(archive)
-        inputs = replace(inputs, advice=next_steps(reports, status, signing_key))
+        inputs = replace(inputs, advice=next_steps(reports, status, signing_key, present.repairs))
         record = inputs.record(status)
         if only_if_changed and earlier and says_the_same(site / RECORDS / earlier.folder / RECORD, dumped(record)):
             page, lines = document(record, grouped=True), list_site(reports, inventory, status)

@@ -13,7 +13,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Final
 
-from pytest_pveha.acceptance.model import READY, Status
+from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.proving.guest_needs import SEEN_IN_A_COPY
 from pytest_pveha.acceptance.proving_runs import (
     BACKUP_TRIAL,
@@ -26,6 +26,7 @@ from pytest_pveha.acceptance.proving_runs import (
     tries_in_vain,
     with_proving_runs,
 )
+from pytest_pveha.acceptance.repairs import repairs
 from pytest_pveha.acceptance.repetition import due_steps
 from pytest_pveha.acceptance.requirements import ACCEPT, ANYTHING
 from pytest_pveha.acceptance.what_counts import Evidence
@@ -34,12 +35,13 @@ from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal
 from pytest_pveha.inventory.people import Consent
 from pytest_pveha.run.selection.preset import RESTORE_ALL
-from pytest_pveha.terms import purposes, words
+from pytest_pveha.terms import purposes
 from pytest_pveha.terms.completeness import Kind, NextStep, State
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import exceeds, never_crashes
 from pytest_pveha.terms.pytest_ids import file_of, function_of, without_file, without_target
+from pytest_pveha.terms.repairs import Repair
 from pytest_pveha.terms.verdicts import Outcome
 
 _FAMILIES: Final = {"reboot": "maintenance", "network-loss": "network", "osd-failure": "storage", "restore": "restore"}
@@ -105,8 +107,8 @@ class _AdvisedRun:
     only_due: bool = False
 
 
-def steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
-    """Yield what is left to do: repairs, runs, and at last the signer's decision."""
+def steps(status: Status, commands: NextCommands, seen: Sequence[Repair] = ()) -> Iterator[NextStep]:
+    """Yield what is left to do: repairs, runs, and at last the signer's decision. ``seen`` is as in ``repairs``."""
     status = with_proving_runs(status)
     site, due = status.evidence, status.due
     # no run can prove a node on which inventory and cluster disagree
@@ -116,27 +118,40 @@ def steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
     if site.runs and site.runs[-1].outcome is Outcome.DIRTY and not site.runs[-1].is_healed:
         yield NextStep("The last run left something broken. Repair that first:", (commands.heal(),))
     yield from _waivers_of_deleted_tests(site)
-    if waiting := _waiting_for_a_person(status):
-        yield _repair(waiting, commands)
+    yield from (repair.step for repair in repairs(status, seen))
+    if _waits_for_a_person(status):
+        yield NextStep("After the repairs, look at the cluster again:", (commands.acceptance(),))
     if any(needed.proving_run == READINESS_RUN for needed in due):
         text = "Correct what the readiness checks found, and repeat them. They only read:"
         yield NextStep(text, (commands.run("-m", "readiness"),))
-    need_tests = [needed for needed in due if needed.proving_run not in (None, READINESS_RUN)]
-    for run in _runs(status, need_tests):
-        yield _with_consent(site, run, commands)
-    no_run_is_due = all(needed.proving_run is None for needed in due)
-    if no_run_is_due:
+    runs = list(_runs(status, [needed for needed in due if needed.proving_run not in (None, READINESS_RUN)]))
+    if all(needed.proving_run is None for needed in due) or _would_cut_in_vain(status, runs):
         yield from _retry_steps(status, commands)
+        runs = [run for run in runs if not _takes_any_node(run)]  # the run with the new consent does their work
+    for run in runs:
+        yield _with_consent(site, run, commands)
     if status.unprovable and not due:
         yield _decision(status, commands)
 
 
-def _waiting_for_a_person(status: AdvisedStatus) -> list[AdvisedRequirement]:
-    """Return the due requirements that need no run, but a repair and then a new reading of the cluster."""
-    waiting = [needed for needed in status.due if needed.proving_run is None and needed.remedy]
+def _waits_for_a_person(status: AdvisedStatus) -> bool:
+    """Return whether a due requirement needs no run, but a repair and then a new reading of the cluster."""
+    waiting = {needed.id for needed in status.due if needed.proving_run is None and needed.remedy}
     if any(needed.retry for needed in status.unprovable):  # then only a retry can give “At least one proof”
-        return [needed for needed in waiting if needed.id != ANYTHING]
-    return waiting
+        waiting.discard(ANYTHING)
+    return bool(waiting)
+
+
+def _would_cut_in_vain(status: AdvisedStatus, runs: Sequence[_AdvisedRun]) -> bool:
+    """Return whether a run would take a proven node down again, while another node only waits for a consent."""
+    nodes = status.of(Kind.NODE)
+    if any(node.is_due for node in nodes) or not any(map(_takes_any_node, runs)):
+        return False
+    return any(node.state is State.UNPROVABLE and node.retry and node.retry.shutdowns for node in nodes)
+
+
+def _takes_any_node(run: _AdvisedRun) -> bool:
+    return run.proving_run == QUICK_RUN and RESTORE_ALL not in run.options
 
 
 def _waivers_of_deleted_tests(site: Evidence) -> Iterator[NextStep]:
@@ -160,14 +175,6 @@ def _is_defined(test: str, inventory: InventoryFile) -> bool:
             if name.search((root / file_of(test)).read_text(encoding="utf-8")):
                 return True
     return False
-
-
-def _repair(waiting: Sequence[AdvisedRequirement], commands: NextCommands) -> NextStep:
-    """Return the step for the first thing that no run can change. The site's readiness comes first."""
-    first = min(waiting, key=lambda needed: needed.id != READY)
-    alike = [needed for needed in waiting if needed.explanation == first.explanation]
-    text = first.explanation if first.kind is Kind.OTHER else f"{_names(alike)}: {first.explanation}"
-    return NextStep(f"{text} Then look at the cluster again:", (commands.acceptance(),))
 
 
 def _retry_steps(status: AdvisedStatus, commands: NextCommands) -> Iterator[NextStep]:
@@ -196,9 +203,7 @@ def _retry_steps(status: AdvisedStatus, commands: NextCommands) -> Iterator[Next
             run = _restore_after_repair(status.evidence, proving_run.restore, requirements)
         else:
             run = _run(status.evidence, proving_run, requirements, times=1)
-        text = words.joined(
-            f"Remove what keeps {_names(requirements)} from being proven.", requirements[0].remedy, "Then run this"
-        )
+        text = f"After the repairs, run this to prove {_names(requirements)}"
         yield _with_consent(status.evidence, replace(run, text=text), commands)
 
 
@@ -372,14 +377,10 @@ def _instruction(requirements: Sequence[AdvisedRequirement], times: int) -> str:
     how_often = {1: "once", 2: "twice"}.get(times, f"{times} times")
     failed = [needed for needed in requirements if needed.state is State.FAILED]
     if causes := [needed for needed in failed if needed.kind is not Kind.NODE]:
-        return words.joined(f"Correct what made {_names(causes)} fail.", causes[0].remedy, f"Then run this {how_often}")
+        return f"Correct what made {_names(causes)} fail. Then run this {how_often}"
     if failed:
         return f"Correct what made the test of {failed[0].label} fail. Then run this {how_often}"
-    text = f"Run this {how_often} to prove {_covered(requirements)}"
-    for needed in requirements:
-        if needed.is_due and needed.remedy:
-            return f"{needed.name}: {needed.remedy} {text}"
-    return text
+    return f"Run this {how_often} to prove {_covered(requirements)}"
 
 
 def _families_of_preset(site: Evidence, proving_run: ProvingRun) -> list[str]:
@@ -400,8 +401,8 @@ def _restores(by_guest: Mapping[str, Sequence[AdvisedRequirement]]) -> _AdvisedR
     if len(by_guest) <= _MOST_NAMED:
         selection += f" and ({' or '.join(f'[{sid}]' for sid in by_guest)})"
     text = f"Restore {counted(len(by_guest), 'guest')} to prove {_names(requirements)}. No guest goes down"
-    if with_a_cause := [needed for needed in requirements if not _only_lacks_a_run(needed)]:
-        text = f"{with_a_cause[0].remedy or 'Correct the cause of the rejection.'} {text}"
+    if any(needed.state is State.FAILED and not needed.remedy for needed in requirements):
+        text = f"Correct the cause of the rejection. {text}"
     purpose = purposes.QUICK if len(by_guest) == 1 else purposes.NIGHT
     return _AdvisedRun(text, ["-k", selection, RESTORE_ALL], purpose, list(by_guest), ["restore"])
 
@@ -459,14 +460,8 @@ def _decision(status: AdvisedStatus, commands: NextCommands) -> NextStep:
     unprovable = status.unprovable
     names = ",".join(_name_to_accept(needed, status.requirements) for needed in unprovable)
     them = "it" if len(unprovable) == 1 else "them"
-    # the steps before this one have the remedies that a run must follow
-    advised = [needed for needed in unprovable if needed.retry is None]
-    remedy = advised[0].remedy if advised else ""
-    helped = [needed for needed in advised if needed.remedy == remedy]
-    if remedy and len(helped) < len(unprovable):
-        remedy = f"For {_names(helped)}: {remedy}"
     decision = f"If nothing is changed, whoever signs can accept {them} without proof:"
-    text = words.joined(f"As things are, no run can prove {_names(unprovable)}.", remedy, decision)
+    text = f"As things are, no run can prove {_names(unprovable)}. {decision}"
     return NextStep(text, (commands.acceptance(ACCEPT, names),))
 
 

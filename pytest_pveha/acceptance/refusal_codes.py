@@ -37,6 +37,10 @@ CANNOT_BE_EMPTIED: Final = TOO_COSTLY | {
     "guest-did-not-shut-down", "guest-must-not-stop", "no-room-to-evacuate", "node-serves-storage",
 }  # fmt: skip
 """Why a node can't be emptied until somebody changes the site or the consent."""
+SEEN_BY_CHECKS: Final = frozenset({
+    "disks", "guest-cannot-return", "guest-cannot-start", "needs", "no-memory-left", "no-replica-there", "stale-lock",
+})  # fmt: skip
+"""The obstacles to a node's test that the readiness checks or the safety check of each look find too."""
 
 
 def is_caused_by_cluster(finding: Finding) -> bool:

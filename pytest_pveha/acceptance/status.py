@@ -94,6 +94,13 @@ def read_archive(
     return Archive(runs, gaps, *read_incidents(reports, DeclaredSite.by(inventory), runs)), present
 
 
+def status_with(reports: Path, inventory: InventoryFile, present: PresentSite, now: datetime) -> Status:
+    """Return the state of the acceptance with that look, which isn't stored."""
+    runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs, every=False)
+    archive = Archive(runs, gaps, *read_incidents(reports, DeclaredSite.by(inventory), runs))
+    return evaluate(evidence_of(inventory, archive, present, now), earlier=newest_record(reports, inventory))
+
+
 def status_after(folder: Path, inventory: InventoryFile, present: PresentSite | None, now: datetime) -> Status:
     """Return what ``read_status`` will return once the run in that folder is sealed. That needs its verdict."""
     reports, verdict = folder.parents[1], json.loads((folder / "verdict.json").read_bytes())

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Generator, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import starmap
@@ -26,7 +27,7 @@ from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.identity import BMC, own_bmc
 from pytest_pveha.observe.site_facts.renewals import expiring
-from pytest_pveha.passes import one_pass
+from pytest_pveha.passes import Pass, one_pass
 from pytest_pveha.readiness.checks import blocking_checks, checks_about
 from pytest_pveha.readiness.organisation import date_of
 from pytest_pveha.readiness.silent import each_node_asked
@@ -43,16 +44,22 @@ from pytest_pveha.run.planning.prerequisites import TEST_GUESTS, ask_faults, ask
 from pytest_pveha.run.planning.readiness import ask_configuration
 from pytest_pveha.run.planning.rights import ask_rights
 from pytest_pveha.run.planning.room import ask_copies, ask_evacuations
+from pytest_pveha.run.present import PresentSite, read_site
 from pytest_pveha.run.read_only import visited
 from pytest_pveha.run.result_files import declared_key
 from pytest_pveha.staging.trials.catalogue import plan_trials
 from pytest_pveha.terms.pasting import shell_word
 
 
-def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]:
+def ask_site(
+    inventory: InventoryFile, keep_look: Callable[[PresentSite], None]
+) -> Generator[PreflightAnswer, None, None]:
     """Yield an answer for each endpoint, each rule and each readiness check.
 
     Causes come before their consequences: first this machine, then the ways into the site, then the cluster itself.
+
+    Args:
+        keep_look: gets the same reading as a record's look, if every node responds.
 
     Raises:
         SiteBusy: the site is simulated, and a run uses it.
@@ -63,7 +70,7 @@ def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]
     inventory, guest_answers = _with_guests(inventory)
     with visited(inventory) as site:
         observer = Observer(site, lambda kind, data: None)  # a check keeps no journal
-        with each_node_asked(observer) as logins:
+        with each_node_asked(observer, Pass(site.clock, includes_inner=True)) as logins:
             replies = {endpoint: _membership(site, endpoint) for endpoint in site.cluster.endpoints}
             memberships = [reply for reply in replies.values() if isinstance(reply, Membership)]
             refusals = token_refusals(replies)
@@ -87,6 +94,10 @@ def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]
                 yield from map(
                     causes.folded, _ask_cluster(inventory, observer, memberships[0], gate_answers, unusable_bmcs)
                 )
+                if not inventory.lacks_guests and not any(isinstance(login, SiteError) for login in logins.values()):
+                    restores = site.backups is not None and site.backups.block.restore is not None
+                    with suppress(SiteError):  # an answer says what couldn't be read
+                        keep_look(read_site(inventory, site, asks_agents=restores))  # only a copy needs an agent
             else:
                 yield _checks_not_run(token_refused=bool(refusals), is_cut_off=no_node_responds is not None)
         if not refusals:

@@ -10,16 +10,15 @@ import pytest
 from pytest_pveha.acceptance.after_a_job import mark_end_of_job
 from pytest_pveha.acceptance.folder import ComingRecord, WrittenRecord, write_record
 from pytest_pveha.acceptance.model import Status
-from pytest_pveha.acceptance.proving.gaps import ProofGap
 from pytest_pveha.acceptance.proving.shared_software import shared_software
 from pytest_pveha.acceptance.proving_runs import QUICK_RUN, with_proving_runs
+from pytest_pveha.acceptance.repairs import repairs
 from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.hooks.conclusion import UNRECORDED
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.results.report import last_screen
 from pytest_pveha.results.report.last_screen import Need, Part
-from pytest_pveha.results.report.plan import gap_lines
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.terminal import Styled
 from pytest_pveha.run.folder import reports
@@ -67,19 +66,19 @@ def outlook_of(status: Status) -> RecordOutlook:
     """
     status = with_proving_runs(status)
     beyond_any_run = [*status.unprovable, *(needed for needed in status.due if needed.proving_run is None)]
-    gaps, failures = [], []
+    gaps = []
     for needed in beyond_any_run:
         why = f"{needed.why} {REJECTS}" if needed.state is State.FAILED else needed.why
         gaps.append(Gap(needed.id, needed.label, why, needed.remedy))
-        if needed.state is State.FAILED:
-            failures.append(gaps[-1])
+    will_reject = any(needed.state is State.FAILED for needed in beyond_any_run)
     can_go_on = any(needed.proving_run is not None for needed in status.due)
     is_begun = can_go_on and bool(status.having(State.PROVEN))
     proven = {}
     for needed in status.requirements:
         if needed.kind is not Kind.OTHER and (needed.since or needed.proving_run):
             proven[needed.id] = needed.label
-    return RecordOutlook(gaps, is_begun=is_begun, failures=failures, proven=proven)
+    to_repair = repairs(status, status.evidence.present.repairs)
+    return RecordOutlook(gaps, is_begun=is_begun, will_reject=will_reject, proven=proven, repairs=to_repair)
 
 
 def lacks(status: Status) -> list[str]:
@@ -141,35 +140,12 @@ def conclude_with_record(
     parts = last_screen.of_acceptance(
         stored,
         record.page.summary,
-        left=_left(record.status, run, stored),
         evidence=[other_file, *_seals(progress, sealed, record)],
         asks_for_a_run=_needs_a_run(record.status),
     )
     parts.append(Part(Need.ALWAYS, [main_file._replace(style="bold")]))
     progress.section("acceptance record")
     progress.show((last_screen.whole(parts) if progress.verbose else last_screen.fitted(parts)).shown)
-
-
-def _left(status: Status, run: Run, stored: StoredRun) -> list[Part]:
-    """Return what the record lacks, as one part of the screen for each reason, with its remedy.
-
-    What this run has missed is left out, because the screen has its causes already.
-    """
-    told_causes = {test.cause.code for test in stored.verdict.counted_tests if test.cause and not test.is_accepted}
-
-    def is_told(gap: ProofGap | None) -> bool:
-        if gap is None or not told_causes:
-            return False
-        if stored.verdict.verdict == "rejected" and gap.code.state is State.MISSING:  # the next run adds that
-            return True
-        is_of_this_run = gap.result is not None and gap.result.run.folder == run.folder.name
-        return gap.fields["cause"] in told_causes if "cause" in gap.fields else is_of_this_run
-
-    by_reason: dict[str, list[Gap]] = {}
-    for needed in status.requirements:
-        if not needed.is_settled and not is_told(needed.gap):
-            by_reason.setdefault(needed.why, []).append(Gap(needed.id, needed.label, needed.why, needed.remedy))
-    return [Part(Need.RESULTS, [*map(Styled, gap_lines("left", gaps))]) for gaps in by_reason.values()]
 
 
 def _seals(progress: Progress, sealed: Sequence[str], record: WrittenRecord) -> list[Part]:

@@ -79,7 +79,7 @@ def outlook(
         steps.append(NextStep("Continue the update: repeat its command with --continue.", ()))
     elif words.word(verdict.verdict) == "accepted" and run.asked.destructive and record is None:
         if completeness:
-            steps += completeness.steps[:1]
+            steps += [step for step in completeness.steps if step.is_ours][:1]
         steps.append(_how_to_sign(run, arguments))
     if completeness is None or any(needed.state is State.FAILED for needed in completeness.requirements):
         nights = 0

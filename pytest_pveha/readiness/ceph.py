@@ -25,6 +25,7 @@ from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, Prediction,
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check, check
 from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.repairs import command, with_repair
 from pytest_pveha.terms.verdicts import ONLY_REBALANCES
 
 WHOLE = "ceph-whole"
@@ -178,7 +179,13 @@ def only_rebalances(status: CephStatus) -> bool:
 def _flags(observer: Observer) -> Answer:
     """A forgotten flag makes every loss last, and hides it."""
     flags = sorted(observer.site.ceph.flags() & STOPPING)
-    return no(f"{', '.join(flags)} is set") if flags else yes("no flag keeps it from recovering")
+    if not flags:
+        return yes("no flag keeps it from recovering")
+    # the map shows the flag ``pause`` as pauserd and pausewr (Ceph, OSDMap::get_flag_string)
+    names = dict.fromkeys("pause" if flag.startswith("pause") else flag for flag in flags)
+    commands = [command("ceph", "osd", "unset", name) for name in names]
+    remedy = "Unset it if the maintenance that needed it is over."
+    return wrong(with_repair(_flags.code("", f"{', '.join(flags)} is set"), remedy, commands))
 
 
 @check(

@@ -21,11 +21,12 @@ from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.ha import quorum_whole
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.quorum import links_down
-from pytest_pveha.readiness.check import by_subject, check, check_of_nodes
+from pytest_pveha.readiness.check import check, check_of_nodes
 from pytest_pveha.readiness.responding import not_responding
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.repairs import command, with_repair
 from pytest_pveha.terms.tasks import MIGRATIONS, ChangeKind, PveTask, task_type
 
 CLOCK = 1.0
@@ -77,6 +78,7 @@ UNMANAGED = define(
     "Run `ha-manager add {subject}` or `ha-manager set {subject} --state started`. If it is meant to run without HA, "
     "give it `ha: false` in the inventory",
 )
+_PUT_UNDER_HA = "Unless you give it `ha: false` in the inventory, let HA keep it running."
 NO_SUCH_GUEST = define(
     "guest-not-found",
     "the inventory lists {subject}, and the cluster shows no such guest",
@@ -302,7 +304,11 @@ def _armed(observer: Observer) -> Answer:
     armed = observer.site.cluster.armed()
     if armed is None:
         return cant_tell("HA doesn't report whether it is armed")
-    return yes("HA fences and recovers") if armed else no("it is disarmed, so it doesn't fence or recover")
+    if armed:
+        return yes("HA fences and recovers")
+    found = _armed.code("", "it is disarmed, so it doesn't fence or recover")
+    arm = command("ha-manager", "crm-command", "arm-ha")
+    return wrong(with_repair(found, "Arm it if the work that needed this is over.", [arm]))
 
 
 @check(
@@ -378,9 +384,11 @@ def _unmanaged(observer: Observer, wanted: Mapping[str, str]) -> Iterator[Findin
     for sid in site.guests.sids:
         if sid in wanted:
             if wanted[sid] in _IDLE:
-                yield UNMANAGED(sid, f"its HA state is {wanted[sid]}")
+                start = command("ha-manager", "set", sid, "--state", "started")
+                yield with_repair(UNMANAGED(sid, f"its HA state is {wanted[sid]}"), _PUT_UNDER_HA, [start])
         elif sid in site.cluster.guests():
-            yield UNMANAGED(sid, "it isn't an HA resource")
+            add = command("ha-manager", "add", sid)
+            yield with_repair(UNMANAGED(sid, "it isn't an HA resource"), _PUT_UNDER_HA, [add])
         else:
             yield NO_SUCH_GUEST(sid)
 
@@ -491,14 +499,17 @@ def _daemons(observer: Observer) -> Answer:
         return not_there()
     wanted = (*_DAEMONS, "corosync-qdevice") if site.layout.device else _DAEMONS
     states = site.nodes.each(lambda node: (node.units.inactive(wanted), node.units.lost_at_boot(wanted)))
-    not_running, not_enabled = [], []
+    not_running, starts, findings = [], [], []
     for name, (inactive, lost_at_boot) in states.items():
         not_running += [f"{unit} on {name}" for unit in inactive]
-        not_enabled += [(name, f"{unit} is {state}") for unit, state in lost_at_boot.items() if unit not in inactive]
-    findings = []
+        starts += [command("systemctl", "enable", "--now", unit, on=name) for unit in inactive]
+        if lost := {unit: state for unit, state in lost_at_boot.items() if unit not in inactive}:
+            found = NOT_ENABLED(name, "; ".join(f"{unit} is {state}" for unit, state in lost.items()))
+            enable = [command("systemctl", verb, *lost, on=name) for verb in ("unmask", "enable")]
+            findings.append(with_repair(found, "Enable them.", enable))
     if not_running:
-        findings.append(_daemons.code("", ", ".join(not_running)))
-    findings += by_subject(NOT_ENABLED, not_enabled)
+        remedy = "Find out why with `systemctl status`, and start them."
+        findings.insert(0, with_repair(_daemons.code("", ", ".join(not_running)), remedy, starts))
     return unless(findings, yes(f"{', '.join(wanted)} run on every node, and are enabled"))
 
 

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from math import inf
 
 from pytest_pveha.handles.nodes import watchdog
 from pytest_pveha.observe.answer import Answer, cant_tell, not_there, wrong, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
-from pytest_pveha.terms.shutdown_policies import set_to_migrate
+from pytest_pveha.terms.repairs import command, with_repair
+from pytest_pveha.terms.shutdown_policies import command_to_migrate, set_to_migrate
 from pytest_pveha.terms.startup import start_delay, start_order
 
 _INSTEAD = {
@@ -36,7 +36,8 @@ def shutdown_policy(observer: Observer) -> Answer:
         return yes("the shutdown policy is migrate")
     if policy not in _INSTEAD:
         return cant_tell(f"the shutdown policy is {policy!r}, which this version of pveha doesn't know")
-    return wrong(replace(shutdown_policy.code("", _INSTEAD[policy], policy=policy), remedy=set_to_migrate(options)))
+    found = shutdown_policy.code("", _INSTEAD[policy], policy=policy).advising(set_to_migrate(options))
+    return wrong(with_repair(found, "Let HA migrate them.", [command(*command_to_migrate(options))]))
 
 
 @check(

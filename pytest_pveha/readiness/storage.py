@@ -32,6 +32,7 @@ from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.words import capital
 
 FULL = 0.9
 """Share from which a storage counts as nearly full: thin volumes grow silently, and ZFS needs free space to work."""
@@ -116,6 +117,7 @@ def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
         return {job.target for job in own_jobs if not job.removing and not job.disabled}
 
     hindrances: list[tuple[str, str]] = []
+    remedies: dict[str, dict[str, None]] = {}
     tied: list[Finding] = []
     hidden_storages: dict[tuple[str, str], Finding] = {}
     shared_disks: list[_Shared] = []
@@ -124,6 +126,7 @@ def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
         for node in sorted(nodes):
             for obstacle in missing_disks(hardware[sid], home, node, defined, partial(replica_nodes, sid)):
                 hindrances.append((sid, obstacle.why))
+                remedies.setdefault(sid, {})[obstacle.remedy] = None
         if nodes - {home}:
             tied += _tied(sid, hardware[sid], home)
         for drive in _on_storages(hardware[sid]):
@@ -140,7 +143,9 @@ def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
 
     active = _active_storages(site, shared_disks)
     hindrances += _missing_volumes(observer, shared_disks, active)
-    findings = [*_offline(shared_disks, active), *by_subject(disks.code, hindrances)]
+    findings = list(_offline(shared_disks, active))
+    for found in by_subject(disks.code, hindrances):
+        findings.append(found.advising(capital(", and ".join(remedies.get(found.subject, ()))) or found.remedy))
     findings += [*_unsafe_caches(homes, hardware), *hidden_storages.values(), *tied]
     return unless(findings, yes(f"the disks of {len(site.guests)} HA guests are available wherever they may run"))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import UTC, datetime
-from typing import NoReturn
+from typing import NamedTuple, NoReturn
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, NotMet, SiteError, StopAsked, Unreachable
@@ -24,6 +24,11 @@ PVE/Service/pvescheduler.pm)."""
 LONGEST = 12 * 3600.0
 """Seconds to wait for backups on a site whose consent has no end."""
 
+_UNTIMED = 3600.0
+"""Seconds that we allow for a job if no node lists a finished backup."""
+_WEEK = 7 * 86400
+_MOST_STARTS = 24
+
 
 def due(observer: Observer, within: float, not_before: float = 0.0) -> BackupJob | None:
     """Return the backup job that begins next, if that is within so many seconds.
@@ -40,6 +45,29 @@ def due(observer: Observer, within: float, not_before: float = 0.0) -> BackupJob
     now = observer.site.clock.now().utc / SECOND
     jobs = cluster.backup_jobs_from(now + not_before) if not_before > 0 else cluster.backup_jobs()
     return min((job for job in jobs if job.begins - now < within), key=lambda job: job.begins, default=None)
+
+
+class ComingBackup(NamedTuple):
+    begins_in: float
+    lasts: float
+    """Both in seconds."""
+
+
+def coming_backups(observer: Observer, not_before: float, within: float) -> list[ComingBackup]:
+    """Return the jobs' starts between these seconds from now. Each may last as long as the longest of the last week.
+
+    Raises:
+        SiteError: the cluster doesn't tell its jobs or its tasks.
+    """
+    cluster, now = observer.site.cluster, observer.site.clock.now().utc / SECOND
+    starts: list[float] = []
+    while len(starts) < _MOST_STARTS and (job := due(observer, within, not_before)):
+        starts.append(job.begins - now)
+        not_before = max(not_before, starts[-1]) + APPEARS
+    durations = []
+    for node in cluster.online_nodes() if starts else ():
+        durations += [task.took for task in cluster.node_tasks(node, now - _WEEK) if task.type == BACKUP and task.took]
+    return [ComingBackup(start, APPEARS + max(durations, default=_UNTIMED)) for start in starts]
 
 
 def wait_for_backups(

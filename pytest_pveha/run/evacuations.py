@@ -107,7 +107,7 @@ class Evacuations:
         self._failed_shutdowns = failed_shutdowns or {}
         self.allowed = allowed or Allowance(inventory.may_stop_for_memory, inventory.may_restart)
         updating = inventory.updating
-        self._facts = MoveFacts(site, returns_updated=updating, targets_updated=updating and not at_once)
+        self.facts = MoveFacts(site, returns_updated=updating, targets_updated=updating and not at_once)
         self._found: dict[str, Evacuation] = {}
         """Node → its evacuation, once ``of`` has planned it."""
         self._unread: dict[str, SiteError] = {}
@@ -121,7 +121,7 @@ class Evacuations:
 
     def effort(self, node: str) -> int:
         """Return the cost of emptying that node: one for each small guest, and more for large ones."""
-        return sum(max(1, self._facts.state.guests[sid].memory // SMALL) for sid in self.of(node).moves)
+        return sum(max(1, self.facts.state.guests[sid].memory // SMALL) for sid in self.of(node).moves)
 
     def refusals(self, node: str) -> tuple[Finding, ...]:
         """Return why the node can't be emptied; nothing if it can."""
@@ -132,7 +132,7 @@ class Evacuations:
     def _serving(self, node: str) -> tuple[Finding, ...]:
         """Return the objection if production would still depend on the empty node for a storage."""
         test_guests = {guest.sid for guest in self._own}
-        guests = self._facts.state.guests.values()
+        guests = self.facts.state.guests.values()
         try:
             production = [guest for guest in guests if guest.node in self._software and guest.sid not in test_guests]
             return tuple(would_hang(self._site, self._shares, node, production))
@@ -150,7 +150,7 @@ class Evacuations:
 
     def assuming(self, node: str, allowed: Allowance) -> Evacuation:
         """Return how the node would be emptied if these guests may stop. ``refusals`` reports a failed read."""
-        self._facts.read_ahead(node)
+        self.facts.read_ahead(node)
         model = self._inventory.model
         services = [service.members for service in model.services.values()]
         try:
@@ -164,10 +164,10 @@ class Evacuations:
             few = self._few_targets(node, candidates, bytes_for_test_guests)
             if self._inventory.updating:
                 # production may stay away from an updated node for days, so no guest of a target makes room
-                guests_of_node = {sid for sid, home in self._facts.state.running.items() if home == node}
+                guests_of_node = {sid for sid, home in self.facts.state.running.items() if home == node}
                 allowed = replace(allowed, for_memory=allowed.for_memory & guests_of_node)
             test_guests = {guest.sid for guest in self._own}
-            return evacuation(self._facts, node, bytes_for_test_guests, test_guests, services, alike, allowed, few)
+            return evacuation(self.facts, node, bytes_for_test_guests, test_guests, services, alike, allowed, few)
         except SiteError as error:
             self._unread[node] = error
             return Evacuation(node)
@@ -177,12 +177,12 @@ class Evacuations:
 
         Each target costs a test guest's round trip and a lone first guest, on the way out and on the way home.
         """
-        state = self._facts.state
+        state = self.facts.state
         free = free_memory(state.memory)
         ranked = sorted(candidates, key=lambda target: (reserved[target] - free.get(target, 0), target))
         if self._inventory.updating:  # production may have to stay there for days
             return ranked[:UPDATE_TARGETS]
-        loads = self._facts.loads
+        loads = self.facts.loads
         if not loads.keys() >= {node, *ranked}:
             return ranked
         memory_left = float(sum(needs(row) for sid, row in state.guests.items() if state.running.get(sid) == node))
@@ -213,10 +213,15 @@ class Evacuations:
         directions = [(node, target)] if self._inventory.updating else [(node, target), (target, node)]
         return not any(routes.objection(*way, self._software, self._found_software) for way in directions)
 
+    def reserved_for(self, node: str) -> dict[str, int]:
+        """Return each node that may take that node's guests, with the bytes that it keeps free for test guests."""
+        targets = sorted(self._software.keys() - self._inventory.never_touch - {node})
+        return {target: self._for_test_guests(node, target) for target in targets}
+
     def _for_test_guests(self, node: str, target: str) -> int:
         """Return the bytes that the target keeps free. The node's test guests try the route, and fail over to it."""
         visiting = [guest for guest in self._own if guest.node == node]
-        existing = self._facts.state.guests
+        existing = self.facts.state.guests
         to_create = [guest for guest in self._own if guest.node == target and guest.sid not in existing]
         return sum(guest.memory for guest in (*visiting, *to_create))
 

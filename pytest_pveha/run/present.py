@@ -37,6 +37,7 @@ from pytest_pveha.run.found_guests import is_test_guest, keeps_running, with_fou
 from pytest_pveha.run.gate import shared_checks
 from pytest_pveha.run.read_only import one_connection, unrecorded_observer, visited
 from pytest_pveha.run.ready_checks import interlock_objections, other_checks, standby_checks
+from pytest_pveha.run.repairs.obstacles import Obstacles
 from pytest_pveha.scenario.takeover_steps import planned_turn, takeover_steps
 from pytest_pveha.staging.healing.heal_all import may_live
 from pytest_pveha.terms.guest_id import GuestId
@@ -85,8 +86,12 @@ def unseen(inventory: InventoryFile, why: str) -> PresentSite:
     return PresentSite(runs=run_list.on_this_machine(inventory), unchecked=[sentence])
 
 
-def read_site(inventory: InventoryFile, site: Site) -> PresentSite:
-    """Read a connected site. The inventory must have the guests that its rules select. Raises SiteError."""
+def read_site(inventory: InventoryFile, site: Site, *, asks_agents: bool = True) -> PresentSite:
+    """Read a connected site. The inventory must have the guests that its rules select. Raises SiteError.
+
+    Args:
+        asks_agents: whether to find the VMs without a guest agent, which takes two requests for each.
+    """
     members, observer = site.cluster.membership(), unrecorded_observer(site)
     if members.cluster != inventory.model.cluster.name:
         return unseen(inventory, f"the site responds as cluster {members.cluster}")
@@ -104,7 +109,9 @@ def read_site(inventory: InventoryFile, site: Site) -> PresentSite:
         if site.cluster.proxmox:
             work_in_progress = _work_in_progress(observer)
             # without a node, a forecast would describe that, and not the guests
-            guests = _ha_guests(inventory, site, with_outlooks=len(online) == len(members.online))
+            guests = _ha_guests(
+                inventory, site, with_outlooks=len(online) == len(members.online), asks_agents=asks_agents
+            )
     except SiteError as error:
         unchecked.append(f"New HA guests weren't checked, because the guests couldn't be read ({error}).")
     if work_in_progress:
@@ -115,7 +122,7 @@ def read_site(inventory: InventoryFile, site: Site) -> PresentSite:
     except SiteError as error:
         unchecked.append(f"The runbook's steps weren't compared with the drill's, because they are unknown ({error}).")
     with each_node_asked(observer):
-        return PresentSite(
+        present = PresentSite(
             nodes=frozenset(members.online),
             pve=site.versions(),
             software=installed,
@@ -129,6 +136,19 @@ def read_site(inventory: InventoryFile, site: Site) -> PresentSite:
             configuration=configuration.read(observer, [node for node in online if node in site.nodes.names]),
             takeovers=takeovers,
         )
+        if guests is None or inventory.model.standby is not None or sorted(online) != sorted(site.nodes.names):
+            return present
+        return _with_obstacles(present, Obstacles(inventory, site), is_at_rest=not work_in_progress)
+
+
+def _with_obstacles(present: PresentSite, obstacles: Obstacles, *, is_at_rest: bool) -> PresentSite:
+    """Add the obstacles and their repairs. If they can't be read, those that runs have found go on counting."""
+    with suppress(SiteError):
+        present = replace(present, repairs=list(obstacles.repairs()))
+        if is_at_rest:
+            guests = {sid: obstacles.with_room_for_copy(guest) for sid, guest in (present.guests or {}).items()}
+            present = replace(present, guests=guests, obstacles=obstacles.of_nodes())
+    return present
 
 
 def planned_takeovers(inventory: InventoryFile, site: Site) -> Sequence[TakeoverTurn]:
@@ -179,7 +199,7 @@ def answer_during_work(result: CheckResult) -> CheckAnswer:
     return replace(answer, doubt_during_work=doubt)
 
 
-def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool) -> dict[str, HaGuest]:
+def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool, asks_agents: bool) -> dict[str, HaGuest]:
     """Return the production guests that HA keeps running, by id."""
     with one_pass(site.clock):
         rows = site.cluster.guests()
@@ -195,7 +215,7 @@ def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool) -> 
             """Describe the guest, with the other nodes on which its last start failed."""
             if (row := rows.get(sid)) is None:  # HA also names the guests that our token may not see
                 return HaGuest("", "")
-            has_agent = not lacks_agent(site, sid, row.node)
+            has_agent = not (asks_agents and lacks_agent(site, sid, row.node))
             its_outlook = None if row.lock == "migrate" else outlooks.get(sid)  # its node is about to change
             last_starts = {task.node: task for task in start_tasks_by_vmid.get(GuestId.of(sid).number, ())}
             failed = {node: task.began for node, task in last_starts.items() if task.error and node != row.node}

@@ -56,10 +56,15 @@ class AcceptanceCriterion:
 
 @dataclass(frozen=True, slots=True)
 class NextStep:
-    """Something to do next: a text that ends in a colon, and the commands to type."""
+    """Something to do next: a text, and the commands to type. If there are any, the text ends in a colon."""
 
     text: str
     commands: tuple[str, ...]
+
+    @property
+    def is_ours(self) -> bool:
+        """Whether it has a command of this tool. A repair has none."""
+        return any(command.startswith("pveha ") for command in self.commands)
 
 
 @dataclass(frozen=True, slots=True)

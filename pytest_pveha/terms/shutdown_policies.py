@@ -5,6 +5,7 @@ Source: PVE Administration Guide, "Shutdown Policy"; pve-ha-manager 5.2, LRM.pm.
 
 from __future__ import annotations
 
+import shlex
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
@@ -44,7 +45,11 @@ def handlings(policy: str, *, reboot: bool) -> set[Handling]:
     return {POLICIES[policy].on_reboot if reboot else POLICIES[policy].on_power_off}
 
 
-def set_to_migrate(others: dict[str, str]) -> str:
-    """Return the remedy. The command replaces the whole option ``ha``, so it repeats the other parts."""
+def command_to_migrate(others: dict[str, str]) -> list[str]:
+    """Return the command's words. It replaces the whole option ``ha``, so it repeats the other parts."""
     parts = ",".join(f"{key}={value}" for key, value in {**others, "shutdown_policy": "migrate"}.items())
-    return f"Run `pvesh set /cluster/options --ha {parts}` on any node"
+    return ["pvesh", "set", "/cluster/options", "--ha", parts]
+
+
+def set_to_migrate(others: dict[str, str]) -> str:
+    return f"Run `{shlex.join(command_to_migrate(others))}` on any node"

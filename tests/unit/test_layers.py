@@ -249,7 +249,7 @@ def test_what_is_proven_reads_no_file_environment_or_clock() -> None:
 
 def test_what_is_proven_does_not_depend_on_advice() -> None:
     """Advice and selection read the result, and never take part in it."""
-    advice = {"proving_runs.py", "next_runs.py", "repetition.py", "whose_turn.py", "advice.py"}
+    advice = {"proving_runs.py", "next_runs.py", "repetition.py", "whose_turn.py", "advice.py", "repairs.py"}
     assert advice & {file.name for file in core_files() if top(file, PACKAGE) == "acceptance"} == set()
 
 

@@ -9,7 +9,7 @@ from functools import cached_property
 from pytest_pveha.acceptance.counting import reasons
 from pytest_pveha.acceptance.counting.check_answers import lasting_answer
 from pytest_pveha.acceptance.counting.expiry import FreshResults
-from pytest_pveha.acceptance.refusal_codes import CANNOT_BE_EMPTIED, is_caused_by_cluster, is_obstacle
+from pytest_pveha.acceptance.refusal_codes import CANNOT_BE_EMPTIED, SEEN_BY_CHECKS, is_caused_by_cluster, is_obstacle
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.judge import classic
 from pytest_pveha.results.history.present_site import CheckAnswer
@@ -151,7 +151,8 @@ class Objections(FreshResults):
             causes = [result.cause for result in selected if not result.outcome.is_left_out]
             if causes and not run.is_for_one_node:
                 none_was_emptied = all(cause and cause.code in CANNOT_BE_EMPTIED for cause in causes)
-                return causes[0] if none_was_emptied else None
+                is_repaired = None in map(self._as_seen_now, run.obstacles.values())
+                return causes[0] if none_was_emptied and not is_repaired else None
         return None
 
     def why_untestable(self, node: str) -> Finding | None:
@@ -161,10 +162,21 @@ class Objections(FreshResults):
                 break
             # an obstacle is void if the node only lacked guests to measure, and has some now
             if why := run.obstacles.get(node):
-                return None if self._has_got_guests(node, run, why) else why
+                return None if self._has_got_guests(node, run, why) else self._as_seen_now(why)
             if run.could_choose(node):  # it considered the node, and found nothing against it
                 break
         return None
+
+    def _as_seen_now(self, obstacle: Finding) -> Finding | None:
+        """Return a node's obstacle as the last look has read it again: the same, the next one, or none."""
+        now = self.present.obstacles.get(obstacle.subject)
+        if obstacle.code in SEEN_BY_CHECKS:
+            is_read_again = not any(why.code == obstacle.code for check in self.checks for why in check.findings)
+        else:  # only a shutdown shows whether a guest shuts down
+            is_read_again = obstacle.code in CANNOT_BE_EMPTIED - {refusals.NOT_SHUT_DOWN.name}
+        if now is None or not is_read_again:
+            return obstacle
+        return min(now, key=lambda why: why.code != obstacle.code, default=None)
 
     @cached_property
     def failed_shutdowns(self) -> dict[str, Finding]:

@@ -358,10 +358,12 @@ TRIAL_DUE: Final = GapCode("trial-due", _MISSING, "No trial has tried its {needs
 
 # --- of a guest: no run can add the missing part
 
+PROVE_A_NODE: Final = "Prove a node first."
+
 NO_TESTABLE_NODE: Final = GapCode(
-    "no-testable-node", _UNPROVABLE, "No node can be tested, so no failover is measured.", "Prove a node first."
+    "no-testable-node", _UNPROVABLE, "No node can be tested, so no failover is measured.", PROVE_A_NODE
 )
-NO_NODE_LEFT: Final = GapCode("no-node-left", _UNPROVABLE, remedy="Prove a node first.")
+NO_NODE_LEFT: Final = GapCode("no-node-left", _UNPROVABLE, remedy=PROVE_A_NODE)
 NO_AGENT: Final = GapCode(
     "no-agent",
     _UNPROVABLE,

@@ -90,7 +90,16 @@ def obstacle_of_restore(site: Evidence, sid: str) -> Finding | None:
         return next((finding for finding in site.findings(NO_BACKUP) if finding.subject == sid), None)
     if obstacle.code == refusals.COPY_SILENT.name and _may_be_heard_now(site, sid, obstacle):
         return None
-    return obstacle
+    return None if _has_room_now(site, sid, obstacle) else obstacle
+
+
+def _has_room_now(site: Evidence, sid: str, obstacle: Finding) -> bool:
+    """Return whether a look has found the memory or the space that the guest's copy lacked."""
+    present = (site.present.guests or {}).get(sid)
+    if present is None or "needs" not in obstacle.fields:
+        return False
+    room = {"restore-no-memory": present.memory_for_copy, "restore-no-space": present.space_for_copy}
+    return obstacle.code in room and room[obstacle.code] > obstacle.fields["needs"]
 
 
 def _may_be_heard_now(site: Evidence, sid: str, silence: Finding) -> bool:

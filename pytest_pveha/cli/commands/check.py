@@ -4,20 +4,25 @@ from __future__ import annotations
 
 import argparse
 import re
+import shutil
+import sys
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import COLUMN, instructions, prose, say
+from pytest_pveha.results.report.repairs import repair_lines
 from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.packages import install_lines
 from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.repairs import Repair, is_listed
 
 if TYPE_CHECKING:
     from pytest_pveha.inventory import InventoryFile
+    from pytest_pveha.results.history.present_site import PresentSite
     from pytest_pveha.run.planning.answer import PreflightAnswer
 
 READY, NOT_READY, CANT_TELL = 0, 1, 6
@@ -69,8 +74,9 @@ def run(options: argparse.Namespace) -> int:
     from pytest_pveha.cli.asking import ask_site
 
     extensions.load()
-    with closing(ask_site(site)) as asking:  # closes a site that was started for the check, whatever ends us
-        answers = screen.show(asking)
+    looks: list[PresentSite] = []
+    with closing(ask_site(site, looks.append)) as asking:  # closes a site that was started for it, whatever ends us
+        answers = screen.show(asking, lambda: _repairs(site, looks[0]) if looks else ())
     say()
     instructions(install_lines(_missing_packages(answers)))
     if options.verbose:
@@ -81,8 +87,17 @@ def run(options: argparse.Namespace) -> int:
     return _conclude(answers)
 
 
+def _repairs(site: InventoryFile, look: PresentSite) -> Sequence[Repair]:
+    """Return the list of repairs, with what the runs in the default folder have found."""
+    from pytest_pveha.acceptance.repairs import repairs
+    from pytest_pveha.acceptance.status import status_with
+    from pytest_pveha.clock import LiveClock
+
+    return repairs(status_with(Path("reports"), site, look, LiveClock().utc()), look.repairs)
+
+
 class Screen:
-    """Prints each obstacle in full and at once, and then as many warnings as fit."""
+    """Prints each obstacle in full, the list of repairs, and then as many warnings as fit."""
 
     def __init__(self, *, verbose: bool) -> None:
         self.verbose = verbose
@@ -92,20 +107,35 @@ class Screen:
         self._free_rows -= _height(text)
         prose(f"{word:<{COLUMN}}{text}", COLUMN)
 
-    def show(self, asking: Iterable[PreflightAnswer]) -> list[PreflightAnswer]:
-        """Print the answers that need attention, and return all."""
-        answers = []
+    def show(
+        self, asking: Iterable[PreflightAnswer], find_repairs: Callable[[], Sequence[Repair]] = tuple
+    ) -> list[PreflightAnswer]:
+        """Print the answers that need attention, and return all.
+
+        A failed check waits for the list of repairs, which may replace it. Any other obstacle is printed at once.
+        """
+        answers, waiting = [], []
         for answer in asking:
             answers.append(answer)
-            is_obstacle = answer.verdict in ("no", "cant_tell") and not answer.warns
-            if self.verbose or (is_obstacle and not answer.follows):
+            is_obstacle = answer.verdict in ("no", "cant_tell") and not answer.warns and not answer.follows
+            if is_obstacle and answer.verdict == "no" and answer.finding and not self.verbose:
+                waiting.append(answer)
+            elif self.verbose or is_obstacle:
                 self.row(_word(answer), _text_of(answer))
+        # ``follows`` marks an answer whose cause an earlier one names. The list would take it for a cause.
+        folded = sum(answer.follows for answer in answers)
+        is_unclear = any(answer.verdict == "cant_tell" and not answer.warns for answer in answers)
+        repairs = () if folded or is_unclear else find_repairs()
+        for answer in _unlisted(waiting, repairs):
+            self.row(_word(answer), _text_of(answer))
+        for line in repair_lines(repairs, shutil.get_terminal_size().columns if sys.stdout.isatty() else None):
+            self._free_rows -= _height(line)
+            say(line)
         if self.verbose:
             return answers
-        # ``follows`` marks an answer whose cause an earlier one names
-        if folded := sum(answer.follows for answer in answers):
+        if folded:
             self.row("", f"That is also the cause of {counted(folded, 'other answer')}, which -v shows.")
-        self._warn([answer for answer in answers if answer.warns and not answer.follows])
+        self._warn(_unlisted([answer for answer in answers if answer.warns and not answer.follows], repairs))
         return answers
 
     def _warn(self, answers: list[PreflightAnswer]) -> None:
@@ -116,6 +146,10 @@ class Screen:
                 self.row("WARNING", f"and {len(rows) - shown} more")
                 return
             self.row(word, text)
+
+
+def _unlisted(answers: Iterable[PreflightAnswer], repairs: Sequence[Repair]) -> list[PreflightAnswer]:
+    return [answer for answer in answers if not ((why := answer.finding) and is_listed(repairs, why.code, why.subject))]
 
 
 def _text_of(answer: PreflightAnswer) -> str:

@@ -123,6 +123,8 @@ def _plan_and_consent(print_plan: Callable[[], int], proposal: Path) -> int:
     if code not in (0, 1) or not handed_over:
         return code
     handover = Handover.loads(handed_over)
+    for line in handover.repairs:
+        say(line)
     plan.show(handover)
     grant_consent.write(INVENTORY, approved(handover.block, "demo", "DEMO-1"))
     say()

@@ -7,6 +7,7 @@ import os
 import shlex
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import TYPE_CHECKING
@@ -115,10 +116,14 @@ def run(options: argparse.Namespace) -> int:
     from pytest_pveha.cli.ask_offers import Answers
 
     answers, is_interrupted = Answers(_given_guests(options)), False
+    shown_repairs: Sequence[str] = ()
     while True:
         code, handover = _plan_and_propose(options)
         if handover is None:
             return code
+        if handover.repairs != shown_repairs:  # an answer may have made some of them needless
+            for line in (shown_repairs := handover.repairs):
+                say(line)
         try:
             if not answers.ask(handover.offers):
                 break

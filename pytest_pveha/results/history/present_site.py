@@ -11,6 +11,7 @@ from pytest_pveha.logbook.kinds import GateCheck, GuestOutlook, TakeoverTurn
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import Found, found_from_json, found_to_json
 from pytest_pveha.terms.left_out import WAIVED
+from pytest_pveha.terms.repairs import Repair
 
 _LIST_BACKUPS: Final = ("backups-recent", "standby-backup-old")
 
@@ -77,6 +78,9 @@ class HaGuest:
     """Each other node on which its last start failed → when (epoch s)."""
     backed_up: int = 0
     """When its newest backup was taken (epoch s); 0 if we know of none."""
+    memory_for_copy: int = 0
+    space_for_copy: int = 0
+    """The bytes that its restored copy could have now; 0 if they weren't read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +111,10 @@ class PresentSite:
     """The steps of a standby's runbook that a drill could take now."""
     unread_journals: str = ""
     """A warning, if the last search for outages couldn't read all journals."""
+    obstacles: Mapping[str, Sequence[Finding]] = field(default_factory=dict)
+    """Node → why a run couldn't empty it now. It lacks the nodes for which that wasn't read."""
+    repairs: Sequence[Repair] = ()
+    """Advice, which no rule reads."""
 
     @property
     def is_live(self) -> bool:
@@ -118,7 +126,7 @@ class PresentSite:
         return self.after is None or self.after >= folder
 
     def to_json(self) -> dict[str, Any]:
-        """Return this look at the site for storing. ``unchecked`` and ``renewals`` aren't kept."""
+        """Return this look at the site for storing. ``unchecked``, ``renewals`` and ``repairs`` aren't kept."""
         return {
             "nodes": sorted(self.nodes),
             "runs": [asdict(run) for run in self.runs],
@@ -126,6 +134,7 @@ class PresentSite:
             "found": found_to_json(self.found),
             "checks": [asdict(check) for check in self.checks],
             "unread_journals": self.unread_journals,
+            "obstacles": {node: [why.to_json() for why in whys] for node, whys in self.obstacles.items()},
             "takeovers": [turn.to_json() for turn in self.takeovers],
             **{key: getattr(self, key) for key in ("pve", "software", "settings", "configuration", "after")},
         }
@@ -149,4 +158,5 @@ class PresentSite:
             after=str(data["after"]),
             takeovers=tuple(map(TakeoverTurn.from_json, data.get("takeovers", ()))),
             unread_journals=data.get("unread_journals", ""),
+            obstacles={node: list(map(Finding.from_json, whys)) for node, whys in data.get("obstacles", {}).items()},
         )

@@ -153,13 +153,15 @@ def verdict(summary: Summary, run: Summary) -> Styled:
 
 
 def steps(next_steps: Sequence[NextStep]) -> Iterator[Part]:
-    """Yield what to do next. The first step is always shown, and its command prints the others again.
+    """Yield what to do next. The first step is always shown, and the first command of ours, which prints the others.
 
-    So is the signer's decision, because that is for those who won't type the first command.
+    So is the signer's decision, because that is for those who won't type that command.
     """
+    first_of_ours = next((step for step in next_steps if step.is_ours), None)
     for number, step in enumerate(next_steps):
         is_decision = any(" --accept " in command for command in step.commands)
-        yield Part(Need.STEPS if number and not is_decision else Need.ALWAYS, terminal.step(step, is_first=not number))
+        need = Need.ALWAYS if not number or step is first_of_ours or is_decision else Need.STEPS
+        yield Part(need, terminal.step(step, is_first=not number))
 
 
 def answer(summary: Summary) -> Iterator[Part]:
@@ -171,15 +173,12 @@ def answer(summary: Summary) -> Iterator[Part]:
     yield from each(Need.TO_ACT, [summary.answer.limits])
 
 
-def of_acceptance(
-    run: StoredRun, record: Summary, *, left: Sequence[Part], evidence: Sequence[Part], asks_for_a_run: bool
-) -> list[Part]:
+def of_acceptance(run: StoredRun, record: Summary, *, evidence: Sequence[Part], asks_for_a_run: bool) -> list[Part]:
     """Return the end of a run that has written its record. The results are the record's, and the harm is the run's.
 
     The verdict is the one that gives the exit code: the run's if that isn't accepted, and otherwise the record's.
 
     Args:
-        left: what the record lacks.
         evidence: where the report is, and how it was sealed.
         asks_for_a_run: the record's steps have a run, which replaces the steps of this one.
     """
@@ -194,7 +193,7 @@ def of_acceptance(
         verdict_lines.append(verdict(of_this_run, of_this_run))
     elif not run.verdict.is_accepted and not of_this_run.causes and of_this_run.sentence != record.sentence:
         parts += each(Need.ALWAYS, [f"this run: {of_this_run.headline}"], terminal.colour(of_this_run.verdict))
-    parts += [*causes(of_this_run), *left, *lost_services(run), *nights_left(run)]
+    parts += [*causes(of_this_run), *lost_services(run), *nights_left(run)]
     parts += each(Need.NOTES, terminal.remarks(run))
     if warned := warnings(run.verdict, {}):
         parts += each(Need.NOTES, [f"The report has {counted(len(warned), 'warning')}."], "yellow")

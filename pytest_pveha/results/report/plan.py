@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import chain, groupby
@@ -21,28 +21,15 @@ from pytest_pveha.terms.left_out import NOT_DUE
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.purposes import SCOPE_MEANINGS
 from pytest_pveha.terms.pytest_ids import without_file
+from pytest_pveha.terms.repairs import Repair, is_listed
 from pytest_pveha.terms.run_plan import Gap, HitGuest, LeftOutTest, PlanEntry, RunPlan
-from pytest_pveha.terms.words import first_sentences
+from pytest_pveha.terms.words import first_sentences, joined
 
 UNSAID = "does not say what it breaks"
 NAMED = 5
 """How many targets, tests or like findings a plan names without ``-v``."""
 
 Refusals = Mapping[str, Sequence[str]]
-
-
-def gap_lines(heading: str, gaps: Sequence[Gap], *, details: bool = False) -> Iterator[str]:
-    """Yield the names of the gaps by their reason, with the first remedy; with ``details``, all names and remedies."""
-    by_reason: dict[tuple[str, str], list[Gap]] = {}
-    for gap in gaps:
-        by_reason.setdefault((gap.why, gap.remedy if details else ""), []).append(gap)
-    for alike in by_reason.values():
-        most_names = len(alike) if details else 2 * NAMED
-        first, names = alike[0], listed([gap.name for gap in alike], most_names)
-        yield f"{heading}: {names}. {first.why}".rstrip()
-        if example := next((gap for gap in alike if gap.remedy), None):
-            suits_all = all(gap.remedy == example.remedy for gap in alike)
-            yield f"  what to do{'' if suits_all else f', such as for {example.name}'}: {example.remedy}"
 
 
 def rejection_lines(findings: Sequence[Finding], cut: Cut = Cut.DETAILS) -> Iterator[str]:
@@ -106,8 +93,12 @@ class PlanPage:
     """Test id → what the site's state and configuration say about it."""
     rejections: Sequence[Finding] = ()
     """What the readiness checks have against the site. It rejects the run, whatever the tests show."""
-    failures: Sequence[Gap] = ()
-    """The gaps for which the acceptance record will reject the site."""
+    will_reject: bool = False
+    """Whether the acceptance record will reject the site."""
+    repairs: Sequence[Repair] = ()
+    """The list above the plan, which doesn't repeat its causes."""
+    awaiting_repairs: Collection[str] = ()
+    """The ids of the gaps whose remedies are in that list."""
     warnings: Sequence[Finding] = ()
     """Findings that refuse nothing."""
     risks: Sequence[str] = ()
@@ -176,7 +167,7 @@ class PlanPage:
 
         ``cut`` is an ordered level: the higher it is, the more is shortened or dropped to fit one screen.
         """
-        if known_rejections := self._known_rejections(cut):
+        if known_rejections := list(rejection_lines(self._unlisted(self.rejections), cut)):
             yield from (*known_rejections, "")
         if self.document.destructive_tests:
             yield from production_lines(self.document, self._running, self.risks, cut, width)
@@ -205,14 +196,8 @@ class PlanPage:
         if self.next_step:
             yield f"next: {self.next_step}"
 
-    @property
-    def _failures_on_top(self) -> Sequence[Gap]:
-        """The record's failures, unless the readiness checks come first. Those usually have the same cause."""
-        return () if self.rejections else self.failures
-
-    def _known_rejections(self, cut: Cut) -> list[str]:
-        failures = gap_lines(_REJECTED, self._failures_on_top, details=cut is Cut.NOTHING)
-        return [*rejection_lines(self.rejections, cut), *failures]
+    def _unlisted(self, findings: Sequence[Finding]) -> list[Finding]:
+        return [finding for finding in findings if not is_listed(self.repairs, finding.code, finding.subject)]
 
     def _conclusion(self, refusals: Refusals) -> str:
         """Return the plan's last line: whether the run would be granted now."""
@@ -220,7 +205,7 @@ class PlanPage:
             return "NOTHING would be broken"
         if hindered := _hindered(self.document, refusals, self.decisions, self.approval, self.trouble):
             return hindered
-        if self.rejections or self.failures:
+        if self.rejections or self.will_reject:
             return "NOT ALL CLEAR: the tests are granted, but the cluster will be REJECTED; nothing was touched"
         return _granted(self.document, self.decisions, len(self._running))
 
@@ -230,10 +215,20 @@ class PlanPage:
             yield from _findings("may be REJECTED", self.exceeded_limits, cut, remedies=True)
         rows = self.document.stays_unproven
         if rows:
-            others = [row for row in rows if row not in self._failures_on_top]
-            yield from gap_lines("will stay unproven", others, details=cut is Cut.NOTHING)
+            yield from self._unproven(rows, details=cut is Cut.NOTHING)
         elif rows is not None and not self.exceeded_limits:  # None: the plan isn't for an acceptance
             yield "Nothing that we can foresee keeps the record from being complete."
+
+    def _unproven(self, gaps: Sequence[Gap], *, details: bool) -> Iterator[str]:
+        """Yield the names of the gaps by their reason. Only the details repeat what the list of repairs says."""
+        by_reason: dict[str, list[Gap]] = {}
+        for gap in gaps:
+            is_listed_above = gap.id in self.awaiting_repairs
+            why = "See the repairs above." if is_listed_above and not details else joined(gap.why, gap.remedy)
+            by_reason.setdefault(why, []).append(gap)
+        for why, alike in by_reason.items():
+            names = listed([gap.name for gap in alike], len(alike) if details else 2 * NAMED)
+            yield f"will stay unproven: {names}. {why}".rstrip()
 
     def _faults(self, cut: Cut) -> Iterator[str]:
         """Yield the faults as a timetable or in one line, and the number of test guests, as far as ``cut`` allows."""
@@ -281,7 +276,7 @@ class PlanPage:
         yield from not_granted([row for row in document.not_granted if cut < Cut.REPEATS or is_own(row.id)])
 
     def _warnings(self, cut: Cut) -> Iterator[str]:
-        for alike in _by_code(self.warnings):
+        for alike in _by_code(self._unlisted(self.warnings)):
             yield from _findings("warning", alike, cut, remedies=cut < Cut.REMARKS)
         yield from self._trouble("warning")
 
@@ -293,7 +288,7 @@ class PlanPage:
 
         ``approval`` says why the signature is invalid. It is empty if that is valid, and None if none is needed.
         """
-        yield from _predicted_outcomes(self.decisions, cut, self.rejections)
+        yield from _predicted_outcomes(self.decisions, cut, self.rejections, self.repairs)
         for word in ("would not be proven", _REFUSED):
             yield from _first_of(self._trouble(word), cut)
         if self.proposes:  # a new consent follows, so it doesn't matter what the present one refuses
@@ -452,15 +447,19 @@ def _outcomes(decisions: Decisions) -> dict[str, dict[str, Sequence[Finding]]]:
     return outcomes
 
 
-def _predicted_outcomes(decisions: Decisions, cut: Cut, told: Sequence[Finding]) -> Iterator[str]:
+def _predicted_outcomes(
+    decisions: Decisions, cut: Cut, told: Sequence[Finding], repairs: Sequence[Repair]
+) -> Iterator[str]:
     """Yield the predicted outcomes, grouped by their findings' code: the findings, their remedies, and the tests.
 
-    The page already has the remedies of the findings in ``told``.
+    The page already has the remedies of the findings in ``told``. Only its details repeat a cause of the ``repairs``.
     """
     for word, findings_by_test in _outcomes(decisions).items():
         if word in (_APART, _UNPROVEN) and cut >= Cut.REMARKS:  # the conclusion counts them
             continue
         findings = list(dict.fromkeys(chain(*findings_by_test.values())))
+        if cut is not Cut.NOTHING:
+            findings = [finding for finding in findings if not is_listed(repairs, finding.code, finding.subject)]
         for alike in _by_code(findings):
             is_told = all(finding in told for finding in alike)
             yield from _findings(word, alike, cut, remedies=cut < Cut.ADVICE and not is_told)

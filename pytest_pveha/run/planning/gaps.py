@@ -33,6 +33,7 @@ from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import never_crashes
+from pytest_pveha.terms.repairs import Repair
 from pytest_pveha.terms.run_plan import Gap, RunPlan
 
 NOT_LOST = define(
@@ -79,14 +80,11 @@ class RecordOutlook(NamedTuple):
     """All that the record will lack."""
     is_begun: bool
     """Whether earlier runs have proven a part, and another run can add to it."""
-    failures: Sequence[Gap]
-    """The gaps that are known failures, which no run ends and which nobody can accept."""
+    will_reject: bool
+    """Whether a gap is a known failure, which no run ends and which nobody can accept."""
     proven: Mapping[str, str]
     """Id → name of each classic test, node and guest that will rest on a proof, of this run or an earlier one."""
-
-    @property
-    def will_reject(self) -> bool:
-        return bool(self.failures)
+    repairs: Sequence[Repair]
 
 
 def foreseen_gaps(

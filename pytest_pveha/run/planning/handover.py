@@ -45,6 +45,8 @@ class Handover:
     """What to do if the consent isn't written."""
     plan: Sequence[str] = ()
     """The lines of the plan, which end with the consent."""
+    repairs: Sequence[str] = ()
+    """The lines of the list of repairs, which comes before the questions."""
 
     def dumps(self) -> str:
         return json.dumps(asdict(self))
@@ -53,4 +55,4 @@ class Handover:
     def loads(cls, text: str) -> Handover:
         values = json.loads(text)
         offers = [Offer(**offer) for offer in values["offers"]]
-        return cls(**values | {"offers": offers, "plan": tuple(values["plan"])})
+        return cls(**values | {"offers": offers, "plan": tuple(values["plan"]), "repairs": tuple(values["repairs"])})

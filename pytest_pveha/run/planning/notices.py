@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime, timedelta
 from math import ceil
 
@@ -18,7 +19,7 @@ from pytest_pveha.observe.offers import read_not_enabled
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.results.history import History
 from pytest_pveha.run.assignment import Plan
-from pytest_pveha.run.backup_jobs import due, moment
+from pytest_pveha.run.backup_jobs import ComingBackup, coming_backups, due, moment
 from pytest_pveha.run.first_loss import will_ask
 from pytest_pveha.run.plan import PlanScene
 from pytest_pveha.run.planning import watchdogs
@@ -187,7 +188,18 @@ def next_backup(inventory: InventoryFile, standing: Window | None, observer: Obs
         yield f"when backup jobs begin isn't known: {error}"
         return
     if job is not None:
-        yield f"backup job {job.id} begins at {moment(job.begins)}; tests wait for it, so a node may lose its turn"
+        is_allowed_for = inventory.asks_for_consent and standing is None
+        effect = "and the proposed window allows for that" if is_allowed_for else "so a node may lose its turn"
+        yield f"backup job {job.id} begins at {moment(job.begins)}; tests wait for it, {effect}"
+
+
+def backups_to_wait_for(inventory: InventoryFile, observer: Observer) -> list[ComingBackup]:
+    """Return the backup jobs on the day of a proposed window. ``next_backup`` tells if they are unknown."""
+    now = LiveClock().utc()
+    begin, _ = _next_window(inventory, None, now)
+    with suppress(SiteError):
+        return coming_backups(observer, (begin - now).total_seconds(), (begin + DAY - now).total_seconds())
+    return []
 
 
 def _next_window(inventory: InventoryFile, standing: Window | None, now: datetime) -> tuple[datetime, datetime]:

@@ -32,7 +32,6 @@ from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.move_harm import not_enabled
 from pytest_pveha.terms.permissions import MAY_RESTART, MAY_SHUT_DOWN
 from pytest_pveha.terms.production import never_crashes
-from pytest_pveha.terms.sizes import gib
 
 LONG_RESTORE = 3600.0
 """Seconds of a VM's restore from which we offer its restart instead."""
@@ -75,16 +74,10 @@ class Offers:
                 yield self._for_memory(evacuation, further)
 
     def shortages(self) -> Iterator[str]:
-        """Yield a sentence for each node that can't be emptied even with shutdowns, with the memory that is missing."""
+        """Yield the alternative for each node that lacks memory even with shutdowns. The repairs say how much."""
         for node, evacuation in self._with_all_shutdowns.items():
-            if not evacuation.no_room:
-                continue
-            even_if = " even if the guests without HA are shut down" if evacuation.for_memory else ""
-            missing = f"{gib(sum(evacuation.no_room.values()))} for {self._described(evacuation.no_room)}"
-            text = f"{node} can't be emptied{even_if}, because the other nodes lack {missing}."
-            if never_crashes(self.inventory.production):
-                text += f" {self._cost_of_one_crash(node)}"
-            yield text
+            if evacuation.no_room and never_crashes(self.inventory.production):
+                yield f"{node} can't be emptied for lack of memory. {self._cost_of_one_crash(node)}"
 
     def _cost_of_one_crash(self, node: str) -> str:
         """Return a sentence about the alternative to emptying the node: its guests crash once."""

@@ -17,6 +17,7 @@ from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.consent import price_refusal, purpose_refusal, unnamed_purpose
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.results.report.plan import PlanPage
+from pytest_pveha.results.report.repairs import repair_lines
 from pytest_pveha.run.approval import needed
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.consent_owners import note_proposal
@@ -70,6 +71,7 @@ from pytest_pveha.terms.found_guests import left_ha
 from pytest_pveha.terms.permissions import KEEP_RUNNING, MAY_RESTART
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.purposes import UPDATE, UPDATE_AND_ACCEPTANCE
+from pytest_pveha.terms.repairs import Repair
 from pytest_pveha.terms.run_plan import Gap, RunPlan
 from pytest_pveha.terms.updates import USUAL_COMMAND
 from pytest_pveha.whole_files import rewrite
@@ -155,15 +157,16 @@ class Preview:
         document = replace(findings.document, risks=(*risks, *approval_risks))
         only_due, hindered = False, findings.expects_trouble
         gaps: Sequence[Gap] = ()  # without those of a new kernel, which no permission closes
-        failures: Sequence[Gap] = ()
+        repairs: Sequence[Repair] = ()
+        will_reject = False
         if findings.gaps is not None:
             record = foresee_record(findings.gaps)
             gaps = record.gaps
             reopened = findings.kernel_change.gaps(record.proven) if findings.kernel_change else []
             document = replace(document, stays_unproven=(*reopened, *gaps))
             only_due = record.is_begun
-            failures = record.failures
-            hindered = hindered or record.will_reject
+            repairs, will_reject = record.repairs, record.will_reject
+            hindered = hindered or will_reject
         checksum = self._save(document)
 
         consent_check = self._check_consent(document)
@@ -171,7 +174,10 @@ class Preview:
             only_due = True  # the same command then serves every night
         steps = NextSteps(self._config, self._inventory, self._asked.purpose, only_due=only_due)
         page = self._page(document, checksum, risks, consent_check)
-        page = replace(page, failures=failures, next_step=self._next_step(consent_check, steps, hindered=hindered))
+        next_step = self._next_step(consent_check, steps, hindered=hindered)
+        page = replace(page, repairs=repairs, will_reject=will_reject, next_step=next_step)
+        page = replace(page, awaiting_repairs={gap.id for gap in gaps if gap.remedy and repairs})
+        the_list = repair_lines(repairs, width)
         proposal, handover = [], None
         if self._proposes_consent:
             proposal = ["", *as_yaml(self._proposal)]
@@ -183,11 +189,12 @@ class Preview:
             page = replace(page, offers=[*findings.shortages, *self._withheld_restarts(gaps), *questions])
         if handover:  # the next step depends on the owner's answer
             page = replace(page, next_step="")
+            handover, the_list = replace(handover, repairs=the_list), []
         lines = page.lines(
-            details=self._config.get_verbosity() > 0, width=width, following=proposal, asks=bool(handover)
+            details=self._config.get_verbosity() > 0, width=width, following=[*the_list, *proposal], asks=bool(handover)
         )
         can_run = not (consent_check.approval_problem or consent_check.lacks_consent or hindered)
-        return ToldPlan([*lines, *proposal], can_run, handover)
+        return ToldPlan([*the_list, *lines, *proposal], can_run, handover)
 
     def _read_standing_window(self) -> Window | None:
         """Return the window of the standing consent that is asked for; by default that of the present consent.
@@ -297,6 +304,7 @@ class Preview:
             hands_over=findings.hands_over,
             standing=self._standing_window,
             later_faults=self._asked.staging.later_faults,
+            backups=findings.backups,
             own_tests={acceptance.own_name(test) for test in acceptance.with_own_faults(self._tests)},
         )
         return proposed_consent(self._inventory, findings.document, findings.scene, request)

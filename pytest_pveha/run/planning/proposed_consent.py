@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from math import ceil
@@ -20,6 +20,7 @@ from pytest_pveha.inventory.people import FAULT_KINDS, Consent
 from pytest_pveha.inventory.selected_guests import selected
 from pytest_pveha.inventory.values import is_selector
 from pytest_pveha.inventory.window import Window
+from pytest_pveha.run.backup_jobs import ComingBackup
 from pytest_pveha.run.plan import PlanScene
 from pytest_pveha.run.planning.nights import end_of_last_night, usual_nights
 from pytest_pveha.run.stop_requests import WINDOW_END
@@ -60,6 +61,7 @@ class ConsentRequest:
     """The names of the site's own tests that add a fault."""
     later_faults: Collection[str] = ()
     """The families of faults that only the run which finishes an update injects."""
+    backups: Sequence[ComingBackup] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +131,9 @@ def proposed_consent(
     stops = _stops(inventory, plan, request, names)
     bystanders = _bystanders(inventory, plan, scene, hit, request)
     begin, end = _window(inventory, request.seconds, request.now)
+    for backup in request.backups:  # the run waits for each that begins in its window
+        if begin <= request.now + timedelta(seconds=backup.begins_in) < end:
+            end += STEP * ceil(timedelta(seconds=backup.lasts) / STEP)
     nights, end = _nights(inventory, request, begin) or (None, end)
     for_updates = _faults_kept_for_updates(inventory, request)
     return ProposedConsent(

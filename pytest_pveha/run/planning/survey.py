@@ -17,6 +17,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.renewals import renewals
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.run.assignment import Plan
+from pytest_pveha.run.backup_jobs import ComingBackup
 from pytest_pveha.run.gate import Gate, shared_checks
 from pytest_pveha.run.plan import PlanScene, declared_scene, live_scene
 from pytest_pveha.run.planning.answer import PreflightAnswer
@@ -27,7 +28,13 @@ from pytest_pveha.run.planning.handover import Offer
 from pytest_pveha.run.planning.live_facts import live_facts, with_storage_facts
 from pytest_pveha.run.planning.losses import with_failovers
 from pytest_pveha.run.planning.new_kernels import KernelChange, kernel_change
-from pytest_pveha.run.planning.notices import avoided_nodes, next_backup, replication_mails, services_not_enabled
+from pytest_pveha.run.planning.notices import (
+    avoided_nodes,
+    backups_to_wait_for,
+    next_backup,
+    replication_mails,
+    services_not_enabled,
+)
 from pytest_pveha.run.planning.offers import Offers
 from pytest_pveha.run.planning.onboot import changed_by_a_boot
 from pytest_pveha.run.planning.other_runs import ask_others
@@ -90,6 +97,8 @@ class PlanFindings:
     """A sentence about each node for which no permission makes enough room."""
     withheld_restarts: Mapping[str, str] = field(default_factory=dict)
     """VM → a sentence about why its restart isn't offered."""
+    backups: Sequence[ComingBackup] = ()
+    """The jobs that a proposed window must allow for."""
 
     @property
     def expects_trouble(self) -> bool:
@@ -141,6 +150,8 @@ class PlanSurvey:
                 observer = unrecorded_observer(site)
                 with each_node_asked(observer):
                     findings.notices += next_backup(self._inventory, standing, observer)
+                    if self._inventory.asks_for_consent:
+                        findings.backups = backups_to_wait_for(self._inventory, observer)
                     self._add_side_effects(findings, observer)
                     self._add_prerequisites(findings, observer)
                     gate = self._add_readiness(findings, observer)

@@ -56,13 +56,13 @@ def test_another_guest_is_offered_in_place_of_one_that_must_keep_running(tmp_pat
     assert [list(offer.guests) for offer in offers_for(site, "vm:111").to_empty_nodes()] == [["vm:112"]]
 
 
-def test_a_node_that_no_shutdown_helps_gets_the_missing_memory_and_the_price_of_a_crash(tmp_path) -> None:
+def test_a_node_that_no_shutdown_helps_gets_the_price_of_a_crash(tmp_path) -> None:
     site = Moving(tmp_path, sized(110, 20, ha=True), sized(111, 4), *OTHERS)
     assert [list(offer.guests) for offer in offers_for(site).to_empty_nodes()] == [["vm:130"]]
     offers = offers_for(site, "vm:120", "vm:130")
     (shortage,) = offers.shortages()
     assert list(offers.to_empty_nodes()) == []
-    assert [words for words in ("20", "vm:110", "--production once", "2 guests") if words not in shortage] == []
+    assert [words for words in ("pve1", "--production once", "2 guests") if words not in shortage] == []
 
 
 @pytest.mark.parametrize("nodes", [("pve1", "pve2", "pve3"), ("pve2", "pve1", "pve3"), ("pve2", "pve3", "pve1")])

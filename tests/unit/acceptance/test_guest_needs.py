@@ -12,6 +12,7 @@ import pytest
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.proving_runs import AdvisedRequirement, ProvingRun
+from pytest_pveha.acceptance.repairs import repairs
 from pytest_pveha.acceptance.repetition import due_steps
 from pytest_pveha.acceptance.untested import rows
 from pytest_pveha.logbook.kinds import GroupBoot, GuestOutlook, RecoveryTimes, Services, Timed
@@ -140,6 +141,7 @@ def test_a_restore_is_due_once_the_needed_guest_is_under_ha(lab: Lab, copied: Co
     declare(lab, NAS)
     assert web(lab).has_gap(gaps.NEEDS_GUEST_WITHOUT_HA)
     assert "`ha-manager add vm:103`" in web(lab).remedy
+    assert [repair.commands for repair in repairs(lab.status())] == [("ha-manager add vm:103",)]
     lab.blocks["backup"] = BACKUP
     assert web(lab, guests=today(0, OTHER)).proving_run == ProvingRun(restore=WEB)
     assert [job_restores_web(lab, guests=guests) for guests in (today(), today(0, OTHER))] == [False, True]
@@ -187,12 +189,16 @@ def test_after_the_proposed_line_a_restart_is_due_and_proves_the_guest(lab: Lab,
 def test_a_unit_that_is_not_enabled_is_named(lab: Lab, copied: Copied) -> None:
     copied(replace(lacking(), not_enabled=["snmpd.service"]))
     assert "`systemctl enable snmpd.service`" in web(lab).remedy
+    enable, backup = "qm guest exec 102 -- systemctl enable snmpd.service", "vzdump 102 --storage pbs"
+    assert [repair.commands for repair in repairs(lab.status(guests=today()))] == [
+        (f"{enable}  # on pve1", f"{backup}  # on pve1")
+    ]
 
 
 def test_a_repaired_guest_is_tried_by_the_job_which_boots_its_whole_group(lab: Lab, copied: Copied) -> None:
     lab.blocks["consent"] = CONSENT | {"purpose": "acceptance"}
     copied(replace(lacking(), not_enabled=["snmpd.service"]))
-    commands = lab.record()["completeness"]["steps"][0]["commands"]
+    commands = lab.record()["completeness"]["steps"][1]["commands"]
     assert commands[-1].endswith("--preset acceptance --if-due")
     assert job_restores_web(lab, guests=today(NOW.timestamp()))
 

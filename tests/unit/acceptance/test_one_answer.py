@@ -74,7 +74,7 @@ def ending(lab: Lab) -> Ending:
     for name, content in files.reports(verdict, [], environment).items():
         (copy / name).write_bytes(content)
     stored = StoredRun.read(verdict, environment)
-    parts = last_screen.of_acceptance(stored, written.page.summary, left=[], evidence=[], asks_for_a_run=True)
+    parts = last_screen.of_acceptance(stored, written.page.summary, evidence=[], asks_for_a_run=True)
     return Ending(copy, written.folder, "\n".join([SECTION, *(line.text for line in last_screen.fitted(parts).shown)]))
 
 
@@ -191,16 +191,16 @@ def test_status_knows_what_the_signer_accepted_without_proof(lab: Lab) -> None:
 def test_the_last_screen_keeps_the_first_step_the_answer_and_the_verdict(lab: Lab) -> None:
     lab.promise("2 min").run()
     _, verdict, environment = last_run(lab)
-    steps = tuple(NextStep("Correct this, " * 12, (f"pveha run {number}",)) for number in range(9))
+    repairs = [NextStep("Repair this, " * 12, (f"qm unlock {number}",)) for number in range(9)]
+    steps = (*repairs, *(NextStep("Correct this, " * 12, (f"pveha run {number}",)) for number in range(9)))
     record = replace(document(lab.combined(), grouped=True).summary, steps=steps)
-    left = last_screen.each(last_screen.Need.NOTES, ["left: a guest, and why " * 9] * 40)
     stored = StoredRun.read(verdict, environment)
-    shown = last_screen.fitted(last_screen.of_acceptance(stored, record, left=left, evidence=[], asks_for_a_run=True))[
-        0
-    ]
+    shown = last_screen.fitted(last_screen.of_acceptance(stored, record, evidence=[], asks_for_a_run=True)).shown
     texts = [line.text for line in shown]
     assert last_screen.rows(shown) <= last_screen.ROWS
-    assert texts.index("  pveha run 0") < texts.index(record.answer.lead) < len(texts) - 1
+    assert (
+        texts.index("  qm unlock 0") < texts.index("  pveha run 0") < texts.index(record.answer.lead) < len(texts) - 1
+    )
     assert texts[-1].startswith("verdict: REJECTED")
 
 
@@ -208,7 +208,7 @@ def test_the_verdict_has_the_first_cause_with_its_whole_remedy(lab: Lab) -> None
     lab.promise("2 min").run()
     _, verdict, environment = last_run(lab)
     stored, record = StoredRun.read(verdict, environment), document(lab.combined(), grouped=True).summary
-    parts = last_screen.of_acceptance(stored, record, left=[], evidence=[], asks_for_a_run=True)
+    parts = last_screen.of_acceptance(stored, record, evidence=[], asks_for_a_run=True)
     *others, last = (line.text for line in last_screen.whole(parts).shown)
     cause = summarise(stored).causes[0]
     assert (last.count(cause.sentence), last.endswith(cause.remedy)) == (1, True)
@@ -221,9 +221,7 @@ def test_the_last_screen_counts_only_the_moves_of_its_run(lab: Lab) -> None:
         turn(lab, node, judged={"stops": stops})
     _, verdict, environment = last_run(lab)
     record = document(lab.combined(), grouped=True).summary
-    parts = last_screen.of_acceptance(
-        StoredRun.read(verdict, environment), record, left=[], evidence=[], asks_for_a_run=True
-    )
+    parts = last_screen.of_acceptance(StoredRun.read(verdict, environment), record, evidence=[], asks_for_a_run=True)
     on_screen = " ".join(line.text for line in last_screen.whole(parts).shown)
     assert re.findall(r"(\d+) live migrations", on_screen) == ["4"]
     assert re.findall(r"(\d+) live migrations", str(record.scope)) == ["44"]

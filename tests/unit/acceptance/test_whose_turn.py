@@ -175,14 +175,14 @@ def test_no_consent_is_advised_for_a_copy_that_the_inventory_doesnt_allow(lab: L
     ]
 
 
-def test_the_last_step_says_whom_its_remedy_helps(lab: Lab) -> None:
+def test_a_repair_says_whom_it_helps(lab: Lab) -> None:
     lab.blocks |= {"consent": CONSENT | {"never_touch": {"guests": ["vm:102"]}}, "backup": BACKUP}
     for node in NODES:
         turn(lab, node, judged=answers(UNTIMED, UNTIMED))
     present = {"vm:101": HaGuest("db", "pve1", False), "vm:102": HaGuest("web", "pve1", True)}
     status = lab.status(guests=present)
-    remedy = next(guest.remedy for guest in status.of(Kind.GUEST) if guest.id == "vm:101")
-    assert f"For db: {remedy}" in next_steps(lab.reports, status)[-1].text
+    own_advice = [f"For {guest.name}: {guest.explanation}" for guest in status.of(Kind.GUEST)]
+    assert [step.text for step in next_steps(lab.reports, status)[:-1]] == own_advice
 
 
 def test_a_vm_without_an_agent_is_told_what_it_takes_to_see_it(lab: Lab) -> None:

@@ -9,9 +9,10 @@ import pytest
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import NotMet, PreflightRefused, SiteError, StopAsked, Unreachable
 from pytest_pveha.handles.cluster.cluster import BackupJob, RunningTask
+from pytest_pveha.handles.cluster.tasks import RecentTask
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.run import backup_jobs
-from pytest_pveha.run.backup_jobs import wait_for_backups
+from pytest_pveha.run.backup_jobs import coming_backups, wait_for_backups
 from tests.support.fake_site import EPOCH, FakeObserver, ManualClock, fake_observer, state
 
 
@@ -88,3 +89,15 @@ def test_unknown_jobs_are_noted() -> None:
     assert {note["text"] for note in observer.written("note")} == {
         "when the cluster's backup jobs begin isn't known: 403"
     }
+
+
+@pytest.mark.parametrize(("took", "lasts"), [([], 3720), ([600, 5400], 5520)])
+def test_a_coming_job_may_last_as_long_as_the_longest_backup_of_the_week(took: list[int], lasts: float) -> None:
+    job = BackupJob("night", EPOCH + 1800)
+    cluster = dict(
+        backup_jobs=lambda: (job,),
+        backup_jobs_from=lambda moment: (BackupJob("night", job.begins + 86400),),
+        online_nodes=lambda: ["pve1"],
+        node_tasks=lambda node, since: [RecentTask("vzdump", "", "root@pam", seconds) for seconds in took],
+    )
+    assert coming_backups(fake_observer(clock=ManualClock(0), cluster=cluster), 0, 86400) == [(1800, lasts)]

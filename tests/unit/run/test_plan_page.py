@@ -138,11 +138,12 @@ def test_a_known_rejection_comes_first_with_its_remedy_however_full_the_screen(k
     )
 
 
-def test_a_failure_of_the_record_comes_first_and_only_once() -> None:
+def test_the_plan_does_not_repeat_the_list_of_repairs() -> None:
     failure = Gap("vm:101", "web", "It came back too late.", "Let it boot faster.")
     planned = replace(document(SPARED[-3:], ["power-cut"]), stays_unproven=(failure,))
-    lines = PlanPage(planned, "", {}, failures=[failure]).lines()
-    assert [number for number, line in enumerate(lines) if failure.why in line] == [0]
+    lines = PlanPage(planned, "", {}, will_reject=True, awaiting_repairs={"vm:101"}).lines()
+    assert [line for line in lines if failure.why in line or failure.remedy in line] == []
+    assert "will stay unproven: web. See the repairs above." in lines
     assert lines[-1].partition(":")[0] == "NOT ALL CLEAR"
 
 

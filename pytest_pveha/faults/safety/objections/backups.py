@@ -81,7 +81,7 @@ def space(survey: RestoreSurvey, reach: Reach) -> Objections:
         yield FILL_UNKNOWN(copy.node, storage=copy.storage)
     elif source.used + copy.size >= NEARFULL * source.total:
         figures = f"{gib(source.used)} of {gib(source.total)} are used, and the copy needs {gib(copy.size)}"
-        yield NO_SPACE(copy.sid, figures, storage=copy.storage, limit=NEARFULL)
+        yield NO_SPACE(copy.sid, figures, storage=copy.storage, limit=NEARFULL, needs=copy.size)
 
 
 NO_MEMORY = objection(
@@ -95,7 +95,8 @@ NO_ROOM_FOR_A_COPY = frozenset({NO_SPACE.name, NO_MEMORY.name})
 
 def copy_memory(survey: RestoreSurvey, reach: Reach) -> Objections:
     if (copy := reach.restoring) is not None and copy.memory > (left := survey.free_memory.get(copy.node, 0)):
-        yield NO_MEMORY(copy.sid, f"the copy needs {gib(copy.memory)}, and {gib(left)} are left", node=copy.node)
+        figures = f"the copy needs {gib(copy.memory)}, and {gib(left)} are left"
+        yield NO_MEMORY(copy.sid, figures, node=copy.node, needs=copy.memory)
 
 
 GONE = objection(

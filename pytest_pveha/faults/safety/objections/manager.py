@@ -13,6 +13,7 @@ from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.handles.nodes.units import bare
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.repairs import command, with_repair
 from pytest_pveha.terms.tasks import task_type
 
 CLOCKS = 1.0
@@ -149,7 +150,10 @@ def stale_lock(guest: GuestRow, tasks: Sequence[RunningTask]) -> Finding | None:
         if task.id == number or may_cover_it or may_be_cloning:
             return None
     tool = "qm" if GuestId.of(guest.sid).is_vm else "pct"
-    return STALE_LOCK(guest.sid, lock=guest.lock, tool=tool, number=number, node=guest.node)
+    found = STALE_LOCK(guest.sid, lock=guest.lock, tool=tool, number=number, node=guest.node)
+    return with_repair(
+        found, "Remove the lock if it was left behind.", [command(tool, "unlock", number, on=guest.node)]
+    )
 
 
 def busy(survey: ManagerSurvey, reach: Reach) -> Objections:

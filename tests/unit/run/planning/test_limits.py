@@ -14,6 +14,7 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.cluster.tasks import BackupJob
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.inventory.window import Window
+from pytest_pveha.run.backup_jobs import ComingBackup
 from pytest_pveha.run.plan import declared_scene, plan
 from pytest_pveha.run.planning.limits import exceeded_limits
 from pytest_pveha.run.planning.notices import next_backup, short_window
@@ -74,6 +75,19 @@ def test_a_proposed_window_that_is_too_short_is_named(hours: str | None, *, is_s
     request = ConsentRequest("acceptance", HOUR, datetime(2026, 6, 1, tzinfo=UTC), standing=standing)
     proposed = proposed_consent(inventory, plan(inventory, scene, "covering", []), scene, request)
     assert (short_window(acceptance.WHOLE, inventory, 1.5 * HOUR, proposed) is not None) == is_short
+
+
+def test_a_proposed_window_grows_by_each_backup_job_that_begins_in_it() -> None:
+    inventory = site()
+    scene = declared_scene(inventory)
+
+    def window(*begins: float) -> float:
+        backups = [ComingBackup(begins_in, 2 * HOUR) for begins_in in begins]
+        request = ConsentRequest("acceptance", HOUR, datetime(2026, 6, 1, tzinfo=UTC), backups=backups)
+        return proposed_consent(inventory, plan(inventory, scene, "covering", []), scene, request).opening
+
+    usual = window()
+    assert [window(usual + 1), window(HOUR), window(HOUR, usual + 1)] == [usual, usual + 2 * HOUR, usual + 4 * HOUR]
 
 
 @pytest.mark.parametrize(

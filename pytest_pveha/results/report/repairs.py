@@ -1,0 +1,20 @@
+"""The list of repairs for a terminal, as ``pveha check`` and plans print it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pytest_pveha.results.report.wrapping import wrapped
+from pytest_pveha.terms.repairs import Repair
+
+
+def repair_lines(repairs: Sequence[Repair], width: int | None) -> list[str]:
+    """Return the numbered entries and an empty line; nothing without repairs. Commands stay whole at any width."""
+    if not repairs:
+        return []
+    lines = ["Repairs, in this order. We never run their commands:"]
+    for number, repair in enumerate(repairs, start=1):
+        text = f"{number:>2}. {repair.step.text}"
+        lines += wrapped(text, width, indent=4) if width else [text]
+        lines += [f"      {command}" for command in repair.commands]
+    return [*lines, ""]

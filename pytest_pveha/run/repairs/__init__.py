@@ -1,0 +1,1 @@
+"""What one look at the cluster adds to the list of repairs: each guest's own commands, and one answer for memory."""
