@@ -43,7 +43,7 @@ def guest_stops(facts: RunFacts) -> list[GuestStops]:
 
     A row isn't ``complete`` if the guest may have stopped more often than it says.
     """
-    tests = [test for test in broken_tests(facts).values() if test.moves or _tried(test)]
+    tests = [test for test in broken_tests(facts).values() if test.moves or _is_watched_fault(test)]
     running_by_test = [(test, set(_running(facts, test))) for test in tests]
     guests = set(facts.heal_harm)
     audit_findings: list[Finding] = []
@@ -52,6 +52,11 @@ def guest_stops(facts: RunFacts) -> list[GuestStops]:
         audit_findings += test.audit_findings()
     guests -= production.own(facts) | facts.created_guests  # an interrupted trial's guests stay until the run's end
     return [_row(facts, sid, running_by_test, audit_findings) for sid in sorted(guests)]
+
+
+def _is_watched_fault(test: TestFacts) -> bool:
+    """Return whether the test had a fault. A cable trial counts as time between tests, which the next look covers."""
+    return any(test.scene.nodes or not fault.trial for fault in _tried(test))
 
 
 def _tried(test: TestFacts) -> list[FaultRecord]:

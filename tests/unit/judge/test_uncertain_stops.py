@@ -47,3 +47,14 @@ def test_a_probe_of_the_process_gives_no_bound_for_the_pause_of_a_migration(kind
     watch = Entry("watch", {"probe": probe, "subject": SID, "what": kind, "period_ms": 1000}, TEST)
     test = facts(watch, samples(probe, "good", -30, 900))
     assert (guest_outages._longest_unseen(test, SID, (0, 1)) is not None) is is_bounded
+
+
+@pytest.mark.parametrize(("is_trial", "incomplete"), [(True, []), (False, [SID])])
+def test_a_cable_trial_is_no_test_that_should_have_watched_production(is_trial, incomplete):
+    entries = [entry for entry in accepted_run() if entry.kind not in ("scene", "samples", "seen", "watch")]
+    for entry in entries:
+        if entry.kind == "fault.plan":
+            entry.data["trial"] = is_trial
+    gathered = gather(chained(entries))
+    gathered.found = {"guests": {SID: "running@pve1"}}
+    assert [row.guest for row in guest_stops.guest_stops(gathered) if not row.complete] == incomplete
