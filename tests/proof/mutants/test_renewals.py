@@ -1,7 +1,7 @@
 """Which regressions of real updates the job finds when it renews a record with the loss of one node.
 
-Each is planted on all nodes, and only on pve1. That node has the affected guest, and it is never its turn. What the job
-misses, its record must name.
+Each is planted on all nodes, and only on pve1. That node has the affected guest, and both have just had their turn.
+What the job misses, its record must name.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ pytestmark = pytest.mark.proof
 
 HOMES = {"vm:102": "pve2", "vm:103": "pve3"}
 TURN_OF_PVE1 = ("run", SITE, "suites/nodes/test_power_loss.py", "-k", "other-1", "--node", "pve1")
+TURN_OF_THE_GUEST = ("run", SITE, "--pveha-restore-all", "-k", f"test_restored_beside_itself and {VMID}")
 USUAL = {**WINDOWS, "scsihw": "virtio-scsi-single"}
 """A test guest can have this hardware, so the job has no reason to restore the VM."""
 PLANTED_ON = {"all": ("pve1", "pve2", "pve3"), "pve1": ("pve1",)}
@@ -79,8 +80,9 @@ def accepted() -> Iterator[Sites]:
             ended = site.type(*ACCEPTANCE, limit=LIMIT)
             assert ended.returncode == 0, ended.output
             assert newest_record(site)["completeness"]["complete"], ended.output
-            ended = site.type(*TURN_OF_PVE1, limit=LIMIT)
-            assert ended.returncode == 0, ended.output
+            for turn in (TURN_OF_PVE1, TURN_OF_THE_GUEST):
+                ended = site.type(*turn, limit=LIMIT)
+                assert ended.returncode == 0, ended.output
             sites[key] = site
         return sites[key]
 
