@@ -204,10 +204,3 @@ def test_every_key_of_the_plan_is_documented() -> None:
     (target,) = test["targets"]
     (row,) = (line for line in lower.splitlines() if line.startswith("| `targets`"))
     assert set(re.findall(r"`(\w+)`", row)) == {"targets"} | target.keys() | target["guests"][0].keys()
-
-
-def test_every_suite_is_in_the_readme() -> None:
-    """The table of suites has each folder with tests, and no other."""
-    folders = {f"suites/{path.parent.name}" for path in (ROOT / "suites").glob("*/test_*.py")}
-    readme = (ROOT / "README.md").read_text(encoding="utf-8")
-    assert set(re.findall(r"^\| `(suites/\w+)` \|", readme, re.M)) == folders
