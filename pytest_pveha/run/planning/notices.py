@@ -168,7 +168,7 @@ def short_window(
     elif preset.follows_record:
         return (
             f"the run may need {needed}, which is up to {ceil(seconds / usable)} nights with a window of "
-            f"{length(window)}. It ends between two steps, and --if-due does the rest in the next window"
+            f"{length(window)}. Start it with --if-due in each of them; it ends between two steps"
         )
     else:
         remedy = f'--pveha-within "{usable // 60:.0f} min" distributes them over several runs'

@@ -84,8 +84,7 @@ class FirstAcceptance:
         assert "\nconsent:\n" in planned.out, "The plan proposes no consent."
         text = " ".join(planned.out.split())
         self.is_told_of_rejection = "Correct what stands in the way" in text
-        by_day_too = re.sub(r"\n  window: .*# delete this line to run by day too", "", signed(planned.out))
-        return by_day_too + (f"\n  {_GO_ON}" if f"`{_GO_ON}`" in text else "")
+        return signed(planned.out) + (f"\n  {_GO_ON}" if f"`{_GO_ON}`" in text else "")
 
     def play(self) -> None:
         """Type the ordered command, and the ``--accept`` that it prints."""

@@ -145,4 +145,5 @@ def signed(plan: str) -> str:
     """Return the consent that the plan prints, filled in and valid now."""
     consent = plan[plan.index("\nconsent:\n") + 1 :].partition("\n\n")[0]
     consent = consent.replace("  # who allows it", "Head of Operations").replace("  # the change ticket", "CHG-1")
+    consent = re.sub(r"\n  window: .*# delete this line to run by day too", "", consent)
     return re.sub(r"not_before: \S+", "not_before: 2026-01-01T00:00:00Z", consent)
