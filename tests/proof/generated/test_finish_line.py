@@ -83,6 +83,7 @@ class Owner:
         """
         record = self._here.type("acceptance", SITE).output if self._record is None else self._record
         steps = record.rpartition("\nnext:")[2].split("\nthen:")
+        steps = [step for step in steps if "\n  pveha " in step] or [""]  # a repair has no command of ours
         first = next(
             (step for step in steps if re.search(r"^  pveha acceptance .* --accept ", step, re.MULTILINE)), steps[0]
         )
