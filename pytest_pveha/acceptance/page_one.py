@@ -29,6 +29,7 @@ def page_one(record: Record) -> summary.Summary:
     reasons = [] if is_accepted else causes(map(_as_test, record.results), names)
     applicable = [row for row in record.classic if row.verdict is not Outcome.NOT_APPLICABLE]
     left_out = [row for row in record.classic if row not in applicable and row.id not in record.undescribed]
+    has_repairs = not all(step.is_ours for step in progress.steps)  # they name what the readiness checks have found
     sign = NextStep(f"{how_to_sign(record)} {summary.when_to_repeat(progress)}", ())
     return summary.Summary(
         subject=f"Acceptance of {'a standby' if record.standby else 'high availability'}: {record.site}",
@@ -39,7 +40,7 @@ def page_one(record: Record) -> summary.Summary:
         results=tuple(_classic(record, row, names) for row in applicable),
         left_out=words.joined(*record.undescribed.values(), summary.left_out(left_out)),
         timeline=summary.timeline(record.classic, names, record.answer),
-        causes=tuple(reasons),
+        causes=tuple(reason for reason in reasons if not (has_repairs and _is_of_checks(reason))),
         steps=(sign,) if progress.is_complete else progress.steps,
         notes=tuple(words.named(note, names.guests, with_ids=False) for note in _notes(record)),
         facts=_facts(record),
@@ -47,6 +48,10 @@ def page_one(record: Record) -> summary.Summary:
         answer=record.answer,
         acceptance=summary.still_open(progress),
     )
+
+
+def _is_of_checks(reason: VerdictReason) -> bool:
+    return bool(reason.entries) and all(map(words.is_readiness_check, reason.entries))
 
 
 def _facts(record: Record) -> dict[str, str]:

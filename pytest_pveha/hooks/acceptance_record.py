@@ -144,8 +144,14 @@ def conclude_with_record(
         asks_for_a_run=_needs_a_run(record.status),
     )
     parts.append(Part(Need.ALWAYS, [main_file._replace(style="bold")]))
+    screen = last_screen.whole(parts) if progress.verbose else last_screen.fitted(parts)
+    repair_steps = [step for step in record.page.summary.steps if not step.is_ours]
+    all_repairs = last_screen.whole(last_screen.steps(repair_steps)).shown
+    if not set(all_repairs).isdisjoint(screen.left_out):  # the last screen is too small for the list
+        progress.section("all repairs")
+        progress.show(all_repairs)
     progress.section("acceptance record")
-    progress.show((last_screen.whole(parts) if progress.verbose else last_screen.fitted(parts)).shown)
+    progress.show(screen.shown)
 
 
 def _seals(progress: Progress, sealed: Sequence[str], record: WrittenRecord) -> list[Part]:

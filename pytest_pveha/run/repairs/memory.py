@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
@@ -61,7 +61,9 @@ class MemoryAnswer(NamedTuple):
 
 
 def memory_to_free(demands: Sequence[Failover | Arrivals], memory: Mapping[str, tuple[int, int]]) -> MemoryAnswer:
-    """Raise all nodes to the lowest level of free memory that suffices, and then ask less of each that can spare it.
+    """Return the smaller of two answers: the nodes free alike, or they end with the same free memory.
+
+    Each is raised until it suffices, and then lowered for every node that can spare some.
 
     Args:
         memory: node → its total and its used bytes.
@@ -75,14 +77,22 @@ def memory_to_free(demands: Sequence[Failover | Arrivals], memory: Mapping[str, 
             subjects += demand.blocked(freed)
         return list(dict.fromkeys(subjects))
 
+    def alike(size: int) -> dict[str, int]:
+        return {node: min(used // GIB, size) for node, (_, used) in memory.items()}
+
     def up_to(level: int) -> dict[str, int]:
         return {node: min(used // GIB, max(0, level - (total - used) // GIB)) for node, (total, used) in memory.items()}
 
-    highest = max(total for total, _ in memory.values()) // GIB + 1
-    too_large = blocked(up_to(highest))
-    to_free = up_to(bisect_left(range(highest), True, key=lambda level: blocked(up_to(level)) == too_large))
-    for node in sorted(to_free, key=to_free.__getitem__):
-        sizes = range(to_free[node])
-        to_free[node] = bisect_left(sizes, True, key=lambda size: blocked(to_free | {node: size}) == too_large)
+    most = max(total for total, _ in memory.values()) // GIB + 1
+    too_large = blocked(alike(most))
+
+    def least(shares: Callable[[int], dict[str, int]]) -> dict[str, int]:
+        to_free = shares(bisect_left(range(most), True, key=lambda size: blocked(shares(size)) == too_large))
+        for node in sorted(to_free, key=to_free.__getitem__, reverse=True):
+            sizes = range(to_free[node])
+            to_free[node] = bisect_left(sizes, True, key=lambda size: blocked(to_free | {node: size}) == too_large)
+        return to_free
+
+    to_free = min(least(alike), least(up_to), key=lambda answer: sum(answer.values()))
     with_margin = {node: size + _MARGIN for node, size in sorted(to_free.items()) if size}
     return MemoryAnswer(with_margin, blocked(nothing), too_large)

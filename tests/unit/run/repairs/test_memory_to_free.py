@@ -35,3 +35,9 @@ def test_what_a_node_frees_need_not_leave_it() -> None:
 def test_a_guest_that_fits_on_no_empty_node_does_not_raise_the_figure() -> None:
     answer = memory_to_free([copy("vm:101", 100), copy("vm:102", 12)], MEMORY)
     assert (answer.too_large, sum(answer.to_free.values())) == (["vm:101"], 3)
+
+
+def test_a_full_node_frees_nothing_if_a_little_on_another_suffices() -> None:
+    memory = {"pve1": (64 * GIB, 56 * GIB), "pve2": (64 * GIB, 28 * GIB), "pve3": (64 * GIB, 28 * GIB)}
+    guests = Arrivals("pve1", {"vm:101": 36 * GIB, "vm:102": 24 * GIB}, {}, {"pve2": 29 * GIB, "pve3": 29 * GIB})
+    assert memory_to_free([guests], memory).to_free == {"pve3": 8}
