@@ -70,6 +70,20 @@ def test_the_plan_is_printed_once_after_the_questions(monkeypatch, capsys, is_wr
     assert said.index(RESTART.question) < said.index("restarts: ['vm:101']")
 
 
+def test_the_repairs_come_before_the_questions_and_again_only_if_they_change(monkeypatch, capsys):
+    def planned(options):
+        offers = [] if options.may_restart else [RESTART]
+        return 1, Handover("", "run it", suffices=True, offers=offers, repairs=("1. Eject it.",))
+
+    monkeypatch.setattr(plan, "_plan_and_propose", planned)
+    monkeypatch.setattr(plan, "_is_at_a_terminal", lambda: True)
+    monkeypatch.setattr("pytest_pveha.cli.grant_consent.offer", lambda *_: True)
+    monkeypatch.setattr("sys.stdin", io.StringIO("y\n"))
+    plan.run(parsed(["plan", "site.yml", "--consent"]))
+    before, _, after = capsys.readouterr().out.partition(RESTART.question)
+    assert ("Eject it" in before, "Eject it" in after) == (True, False)
+
+
 def test_offers_survive_their_handover():
     handover = Handover("consent:", "run", suffices=True, offers=[ROOM, RESTART])
     assert Handover.loads(handover.dumps()) == handover
