@@ -75,6 +75,15 @@ def type_on(world: World, node: str, line: str) -> None:
     assert done.status == 0, (line, done)
 
 
+def starts_and_ha(world: World) -> dict[str, tuple[list[str], bool]]:
+    """Return for each guest how its services start, and whether it is under HA."""
+    resources = world.pmxcfs.store.resources
+    return {
+        guest.sid: ([service.starts for service in guest.spec.services], guest.sid in resources)
+        for guest in world.guests.values()
+    }
+
+
 def lock(world: World, sid: str) -> None:
     world.guest_of(sid).lock = "backup"
 

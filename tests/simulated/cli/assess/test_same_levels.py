@@ -35,6 +35,7 @@ def test_every_command_gives_a_finding_the_same_level() -> None:
         assert {(code, level) for code, level in theirs if code in dict(levels)} - levels <= {
             ("clocks", "unsafe")
         }  # the refused test
-    said = {one.code: {line.split()[0] for line in checked.splitlines() if one.remedy in line} for one in assessed[1]}
+    answers = checked.partition("\nRepairs, in this order")[0]  # the list that follows them has no levels
+    said = {one.code: {line.split()[0] for line in answers.splitlines() if one.remedy in line} for one in assessed[1]}
     assert {code for code in said if said[code]} >= {"clocks", "corosync-conf-differs", "softdog"}
     assert [one.code for one in assessed[1] if said[one.code] - {WORDS[one.level]}] == []

@@ -1,0 +1,36 @@
+"""What the list of repairs says where the drawn sites of ``tests/proof`` don't lead."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.proof.generated.defective_site import starts_and_ha, type_on
+from tests.support.lasting_site import SITE, lasting_site, wait
+from tests.support.one_run import GUESTS, small_site
+
+pytestmark = pytest.mark.slow
+
+
+def test_a_choice_has_no_command_and_a_maintenance_ends_with_its_own() -> None:
+    huge = {"id": "vm:110", "name": "archive", "node": "pve1", "storage": "local-lvm"}
+    huge["settings"] = {"scsi1": "local-lvm:vm-110-disk-1,size=900T"}
+    camera = {"id": "vm:111", "name": "camera", "node": "pve1", "ha": False, "settings": {"usb0": "host=1-2"}}
+    with lasting_site(small_site(guests=[*GUESTS, huge, camera])) as site:
+        site.call(type_on, "pve1", "ha-manager crm-command node-maintenance enable pve2")
+        site.call(wait, 300)
+        listed = site.type("check", SITE).out
+    assert "For archive and pve1: Other nodes can't use a disk on local-lvm. No shared storage has" in listed
+    assert "For camera and pve1: camera keeps its node from being emptied" in listed
+    commands = [line.strip() for line in listed.splitlines() if line.startswith("      ")]
+    assert commands == ["ha-manager crm-command node-maintenance disable pve2"], listed
+
+
+def test_the_simulator_plays_the_commands_for_what_only_a_run_finds() -> None:
+    services = [{"port": 161, "starts": "by hand"}]
+    guests = [GUESTS[0] | {"services": services, "ha": False}, GUESTS[2] | {"services": services}]
+    with lasting_site(small_site(guests=guests)) as site:
+        site.call(type_on, "pve1", "qm guest exec 101 -- systemctl enable service-161.service  # on pve1")
+        site.call(type_on, "pve3", "pct exec 103 -- systemctl enable service-161.service")
+        site.call(type_on, "pve2", "ha-manager add vm:101")
+        site.call(type_on, "pve1", "vzdump 101 --storage pbs1")
+        assert site.call(starts_and_ha) == {"vm:101": (["yes"], True), "ct:103": (["yes"], True)}
