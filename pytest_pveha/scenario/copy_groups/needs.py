@@ -229,7 +229,7 @@ class Needs:
             for address in self._asked(asker).keys() - self._story(asker).peers.keys():
                 if guests := self._having(address, asker):
                     unmet.update(guests)
-                elif member.lacks_a_service and asker.lacks_a_service:
+                elif member.lacks_a_service:
                     unmet.add(address)
         return unmet
 

@@ -56,6 +56,8 @@ class _Merit(NamedTuple):
     """How well a node suits a group. The highest wins."""
 
     guests: int
+    own_space: int
+    """A needed copy can do with less memory, but not with less space."""
     is_another_node: bool
     free_memory: int
 
@@ -72,7 +74,8 @@ def node_for(observer: Observer, guests: Sequence[Guest], on_recovery_node: Coll
         homes = {places.state.running.get(guest.sid) for guest in guests}
 
         def merit(node: str) -> _Merit:
-            return _Merit(sum(node in nodes for nodes in allowed.values()), node not in homes, free.get(node, 0))
+            count = sum(node in nodes for nodes in allowed.values())
+            return _Merit(count, places.own_space[node], node not in homes, free.get(node, 0))
 
         if candidates := sorted(set[str]().union(*allowed.values())):
             node = max(candidates, key=merit)
@@ -90,17 +93,20 @@ class _Places:
         if sid not in self.state.running:
             return set()
         if sid in self._on_recovery_node:
-            return self._usable.intersection(recovery_nodes(self._observer, self.state, sid)[:1])
-        return self._usable.intersection(self.state.ha.candidates.get(sid, self._usable))
+            return self.own_space.keys() & recovery_nodes(self._observer, self.state, sid)[:1]
+        return self.own_space.keys() & self.state.ha.candidates.get(sid, self.own_space)
 
     @cached_property
-    def _usable(self) -> set[str]:
+    def own_space(self) -> dict[str, int]:
+        """Each node that has the storages → its free bytes for copies; 0 if all nodes share these."""
         backups = self._site.backups
         assert backups is not None
         assert backups.block.restore is not None
-        storages, usable = (backups.block.restore.storage, backups.block.storage), set()
+        storage, space = backups.block.restore.storage, {}
+        is_local = storage in self.state.storages and not self.state.storages[storage].shared
         for node in set(self.state.online).intersection(self._site.nodes.names):
             with suppress(SiteError):  # the node lacks one of the storages
-                if all(backups.room(name, node).active for name in storages):
-                    usable.add(node)
-        return usable
+                usage = backups.room(storage, node)
+                if usage.active and backups.room(backups.block.storage, node).active:
+                    space[node] = usage.total - usage.used if is_local else 0
+        return space
