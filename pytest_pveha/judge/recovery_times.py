@@ -91,11 +91,19 @@ def _boot_times(facts: RunFacts) -> dict[str, Timed]:
 def _in_largest_group(copies: Sequence[Timed]) -> SharedBoot | None:
     """Return the slowest of the boots that copies completed among others, with the size of the largest group."""
     timings = [timed for timed in copies if timed.group and timed.group.copies > 1]
-    timings = [timed for timed in timings if not (timed.missing or timed.unfinished)]
+    timings = [timed for timed in timings if not timed.unfinished and (not timed.missing or _only_asked_in_vain(timed))]
     if not timings:
         return None
     largest = max(timed.group.copies for timed in timings if timed.group)
     return SharedBoot(largest, max(timed.high for timed in timings), timings[0].run)
+
+
+def _only_asked_in_vain(copy: Timed) -> bool:
+    """Return whether the copy lacked a machine, and waited for no other copy.
+
+    A restart may then prove the guest, but only the copy shows how much other boots slow its system down.
+    """
+    return copy.group is not None and bool(copy.group.unmet) and not copy.group.needs
 
 
 def _with_facts_of_copy(boot: Timed, line: BootLine) -> Timed:

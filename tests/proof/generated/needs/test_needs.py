@@ -22,6 +22,7 @@ KEPT = (
     119106,  # needs whose own copies lack something
     119303,  # the slowest restore, beside copies that lack a service
     119308,  # a VM without an agent that needs another guest
+    119516,  # a restart proves a guest that needs a NAS, and other boots slow it down
 )
 
 
