@@ -103,9 +103,10 @@ def _of_gap(site: Evidence, needed: Requirement, gap: ProofGap) -> Repair:
                     return Repair(needed.why, advice["remedy"], tuple(advice["commands"]), repair.unblocks, replaces)
         case gaps.NEEDS_GUEST_WITHOUT_HA | gaps.MAY_NEED_GUEST_WITHOUT_HA:
             commands = tuple(command("ha-manager", "add", sid) for sid in gap.fields["needs"])
-            return replace(
-                repair, remedy="Make sure that the needed guest can fail over, and add it.", commands=commands
-            )
+            remedy = "Make sure that the needed guest can fail over, and add it."
+            if gap.code is gaps.MAY_NEED_GUEST_WITHOUT_HA:
+                remedy = "Install the guest agent, and back it up. Or add the other guest, if that can fail over."
+            return replace(repair, remedy=remedy, commands=commands)
         case gaps.NOT_ENABLED if backup := _backup(site, needed.id):
             guest, units = GuestId.of(needed.id), gap.fields["missing"]
             inside = ("qm", "guest", "exec") if guest.is_vm else ("pct", "exec")
