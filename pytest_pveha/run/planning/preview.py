@@ -177,7 +177,7 @@ class Preview:
         next_step = self._next_step(consent_check, steps, hindered=hindered)
         page = replace(page, repairs=repairs, will_reject=will_reject, next_step=next_step)
         page = replace(page, awaiting_repairs={gap.id for gap in gaps if gap.remedy and repairs})
-        the_list = repair_lines(repairs, width)
+        the_list = repair_lines(repairs, width, rejects=will_reject or bool(page.rejections))
         proposal, handover = [], None
         if self._proposes_consent:
             proposal = ["", *as_yaml(self._proposal)]
