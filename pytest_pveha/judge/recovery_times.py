@@ -231,7 +231,10 @@ def _newest_boot(old: Timed | None, new: Timed) -> Timed:
     if old.shows_system and not new.ended:  # the new boot wasn't timed to its end, so the old upper bound stays
         return replace(new, high=max(old.high, new.high), unfinished=old.unfinished or new.unfinished)
     if old.shows_services and new.services is None:  # a probe of one port doesn't show the later ones
-        return replace(new, high=max(old.high, new.high), services=old.services)
+        with_services = old.services_within or old.high
+        if new.high > with_services:
+            return replace(new, services=old.services, services_within=with_services)
+        return replace(new, services=old.services, high=with_services)
     return new
 
 
@@ -302,11 +305,13 @@ def _completed(restart: Timed, copy: Timed) -> Timed:
 
 def _range_of(timings: Sequence[Timed]) -> Timed:
     """Return one timing that covers all of these. Its run, method and settings are those of the first."""
-    has_ended = any(timed.ended for timed in timings)
+    has_ended, high = any(timed.ended for timed in timings), max(timed.high for timed in timings)
+    with_services = max((timed.services_within or timed.high for timed in timings if timed.shows_services), default=0.0)
     return replace(
         timings[0],
         low=min(timed.low for timed in timings),
-        high=max(timed.high for timed in timings),
+        high=high,
+        services_within=with_services if with_services < high else 0.0,
         nodes=sorted({node for timed in timings for node in timed.nodes}),
         slow_start=max(timed.slow_start for timed in timings),
         ended=has_ended,

@@ -1256,6 +1256,8 @@ class Timed(Shape):
     """The seconds by which a copy's start task took longer than a quick one."""
     services: Omitted[Services | None] = None
     """What it offered by ``high``; None if we saw none of its ports and units."""
+    services_within: Omitted[float] = 0.0
+    """The upper bound of the boot that showed ``services``, if ``high`` is that of a slower one that didn't."""
     afterwards: Omitted[Services | None] = None
     """What it offered at the end of the test that restarted it, which says nothing about the time."""
     lacked_alone: Omitted[Sequence[str] | None] = None

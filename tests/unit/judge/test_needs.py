@@ -175,3 +175,10 @@ def test_a_unit_that_is_not_enabled_is_not_blamed_on_a_name_server() -> None:
 @pytest.mark.parametrize("ahead", range(13))
 def test_each_wave_of_containers_waits_for_its_mounts(ahead: int) -> None:
     assert timing.queued([mount_wait(1)] * ahead, workers=4) >= ahead // 4 * mount_wait(1)
+
+
+def test_a_slow_boot_that_only_a_probe_has_timed_ends_with_the_next_quick_one() -> None:
+    slow, quick = (replace(restart(seconds), services=None) for seconds in (440, 20))
+    with_services = copy(30, copies=1)
+    assert merged(with_services, slow).high == 440
+    assert merged(with_services, slow, quick).high == merged(slow, with_services, quick).high == 30
