@@ -196,7 +196,14 @@ def _how_it_ended(test: TestFacts, sid: str, node: str, stay: ValuePeriod, next_
         # in a live migration the two processes overlap; starts are only known to ``_AGE_ERROR``
         was_without_process = earliest_start > ended_by + _AGE_ERROR
         return UNKNOWN if was_without_process or _migrated_from_elsewhere(test, sid, node, stay) else MIGRATION
-    return _end_without_task(test, sid, node, stay.end, faults)
+    still_to_act = [fault for fault in faults if not _has_rebooted(test, node, fault, before=stay.begin)]
+    return _end_without_task(test, sid, node, stay.end, still_to_act)
+
+
+def _has_rebooted(test: TestFacts, node: str, fault: FaultRecord, before: Span) -> bool:
+    """Return whether the node has booted between the fault and that moment, so that its shutdown was over."""
+    _, latest = before
+    return any((fault.tried_at or 0) <= boot.low and boot.high <= latest for boot in test.told(f"boots/{node}"))
 
 
 def _end_without_task(test: TestFacts, sid: str, node: str, end: Span, faults: Sequence[FaultRecord]) -> str:
