@@ -403,7 +403,7 @@ class Progress:
         return [*rows, *outages.rows(self._outages.now(status.run, round(now * SECOND)), room), *last_rows]
 
     def _status_rows(self, status: RunStatus, now: float) -> list[Row]:
-        """Return the status line. Faults that don't fit into it get a line before it."""
+        """Return the status line. If the faults make it too long, they get their own line above it."""
         activity, production = status.activity, status.production()
         if activity != self._activity:
             self._activity, self._active_since = activity, now

@@ -220,7 +220,7 @@ class PlanPage:
             yield "Nothing that we can foresee keeps the record from being complete."
 
     def _unproven(self, gaps: Sequence[Gap], *, details: bool) -> Iterator[str]:
-        """Yield the names of the gaps by their reason. Only the details repeat what the list of repairs says."""
+        """Yield a line for each reason, with what stays unproven. It repeats a repair's text only with ``details``."""
         by_reason: dict[str, list[Gap]] = {}
         for gap in gaps:
             is_listed_above = gap.id in self.awaiting_repairs

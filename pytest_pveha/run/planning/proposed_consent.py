@@ -376,7 +376,7 @@ def _max_downtime(inventory: InventoryFile, plan: RunPlan, request: ConsentReque
 
 
 def _nights(inventory: InventoryFile, request: ConsentRequest, begin: datetime) -> tuple[Window, datetime] | None:
-    """Return the hours and the end of a consent for an acceptance that needs several nights; None for any other run.
+    """Return the nightly window and the consent's expiry, if this is an acceptance that needs several nights.
 
     The owner's own hours stay, and so does a single window that is still to come.
     """

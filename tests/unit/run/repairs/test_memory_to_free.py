@@ -27,7 +27,7 @@ def test_a_large_guest_needs_room_on_only_one_node() -> None:
 
 
 def test_what_a_node_frees_need_not_leave_it() -> None:
-    """Each node has 48 GiB to move. After freeing 10, the other two have 20 each for its 38."""
+    """A node's guests use 48 GiB. Once each node has freed 10 GiB, its 38 GiB fit onto the other two."""
     answer = memory_to_free([leaving(node, *[2] * 24) for node in NODES], MEMORY)
     assert (answer.blocked, max(answer.to_free.values())) == (list(NODES), 11)
 
