@@ -1,4 +1,4 @@
-"""Descriptors of processes, and files in memory.
+"""Processes, their descriptors, and files in memory.
 
 Python has these system calls only if it was compiled against recent kernel headers, and conda-forge's was not. So they
 go through the C library. They need Linux 5.3; their errors are those of ``os``.
@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ctypes
 import os
+from pathlib import Path
 from typing import Final
 
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
@@ -15,6 +16,22 @@ _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 _PIDFD_SEND_SIGNAL: Final = 424
 _PIDFD_OPEN: Final = 434
 _MFD_CLOEXEC: Final = 1
+
+
+def is_running(pid: int) -> bool:
+    """Return whether that process runs, whoever owns it. A zombie doesn't, and in a container it may stay for good."""
+    try:
+        os.kill(pid, 0)  # signal 0 only checks that the process exists
+        return process_status(pid)[0] != "Z"
+    except ProcessLookupError:
+        return False
+    except OSError:  # it is another user's, or /proc is hidden
+        return True
+
+
+def process_status(pid: int) -> list[str]:
+    """Return the fields of /proc/PID/stat from the third on, which is the state (proc(5)). Raises OSError."""
+    return Path(f"/proc/{pid}/stat").read_text(errors="replace").rpartition(")")[2].split()
 
 
 def pidfd_open(pid: int) -> int:

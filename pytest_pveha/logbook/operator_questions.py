@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any, Final, Literal
 from urllib.parse import quote
 
+from pytest_pveha import linux
 from pytest_pveha.errors import EvidenceError, UsageError
 from pytest_pveha.logbook.open_runs import state_home
 from pytest_pveha.logbook.private import private_directory
@@ -54,13 +55,7 @@ class Question:
     @property
     def heard(self) -> bool:
         """Whether the process that asked still lives."""
-        try:
-            os.kill(self.pid, 0)  # signal 0 only checks that the process exists
-        except ProcessLookupError:
-            return False
-        except PermissionError:
-            return True
-        return True
+        return linux.is_running(self.pid)
 
 
 @dataclass(frozen=True, slots=True)

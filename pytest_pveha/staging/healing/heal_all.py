@@ -9,11 +9,12 @@ from __future__ import annotations
 import os
 import socket
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Protocol
 from urllib.parse import quote
 
+from pytest_pveha import linux
 from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import EvidenceError, HealFailed, PvehaError, SiteBusy, SiteError
 from pytest_pveha.extensions import load_usable
@@ -209,16 +210,17 @@ def _heal(
             _heal_run(declared, site, runs, path, by=by, tell=tell, accept=accept, release=release)
         except (HealFailed, EvidenceError) as error:  # the other runs are healed all the same
             failed.append(error)
-    if len(failed) > 1:
-        raise HealFailed("; ".join(map(str, failed)))
-    if failed:
-        raise failed[0]
-    healed = len(run_dirs) + harmless_runs
-    if healed:
-        _sweep(site, tell)
     ended = {_id_of(path) for path in run_dirs}
     if dead:
         ended.add(_id_of(dead))
+    if failed:
+        # the register and the nodes' copies keep new runs out, but `pveha update --continue` must get in
+        with suppress(SiteError):
+            _release(site, ended, tell, others=False)
+        raise HealFailed("; ".join(map(str, failed))) if len(failed) > 1 else failed[0]
+    healed = len(run_dirs) + harmless_runs
+    if healed:
+        _sweep(site, tell)
     released = _release(site, ended, tell, others=elsewhere)
     return healed or int(released)  # a run that has left only its lease counts, too
 
@@ -388,7 +390,7 @@ def may_live(site: Site, holder: LeaseHolder) -> int:
         return 0
     if holder.host != socket.gethostname():
         return left
-    if not _lives(holder.pid):
+    if not linux.is_running(holder.pid):
         return 0
     renewed_ago = RUNS_FOR - left
     # a process that began after the last renewal isn't the holder, but has only got the same pid
@@ -397,21 +399,10 @@ def may_live(site: Site, holder: LeaseHolder) -> int:
     return left
 
 
-def _lives(pid: int) -> bool:
-    """Return whether that process of this machine runs, whoever owns it."""
-    try:
-        os.kill(pid, 0)
-    except ProcessLookupError:
-        return False
-    except PermissionError:
-        return True
-    return True
-
-
 def _age(pid: int) -> float:
     """Return the seconds since that process began (proc(5): field 22 of stat, in ticks since boot)."""
     try:
-        began = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[19])
+        began = int(linux.process_status(pid)[19])
         return float(Path("/proc/uptime").read_text().split()[0]) - began / os.sysconf("SC_CLK_TCK")
     except (OSError, IndexError, ValueError):
         return float("inf")

@@ -39,7 +39,6 @@ _SLOW = [{"port": 8080, "late": 70}]
 """A healthy service, which an early look would miss."""
 _PRINTED = re.compile(r"^ +pveha ((?:run|update|heal) .*?)(?:   \(.*)?$", re.MULTILINE)
 _ALARM = re.compile(r"DOWN NOW|MAY BE DOWN|came back from our restart without|heard no ARP packet")
-_LEAVE_THEM = re.compile(r"has older software.*should stay where they are, type `pveha heal (.*?)`")
 _MOST_COMMANDS = 4
 _ACCEPTED = (0, 10)
 
@@ -119,18 +118,11 @@ class Administrator:
         self._site.call(wait, case.unnoticed)
         for _ in range(_MOST_COMMANDS):
             if ended.returncode == KILLED:
-                ended = self._heal()
+                ended = self._type("heal", SITE)
             elif ended.returncode in _ACCEPTED:
                 return self._outcome()
             ended = self._type(*self._next_command(ended))
         raise AssertionError(f"The printed commands lead nowhere: {self._typed}")
-
-    def _heal(self) -> Ended:
-        """Heal the site. A guest can't return to a node that the update hasn't reached, so it stays where it is."""
-        ended = self._type("heal", SITE)
-        if offered := _LEAVE_THEM.search(" ".join(ended.output.split())):
-            ended = self._type("heal", SITE, *offered[1].split())
-        return ended
 
     def _next_command(self, ended: Ended) -> list[str]:
         """Return the printed command, or else the first one again. A heal can't print that of an update."""

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import os
 import socket
+import subprocess
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import SiteBusy
+from pytest_pveha import linux
+from pytest_pveha.errors import HealFailed, SiteBusy
 from pytest_pveha.faults.safety.runs_on_nodes import RunOnNodes
 from pytest_pveha.handles.cluster.cluster_lease import LeaseHolder
 from pytest_pveha.staging.healing import heal_all
@@ -59,5 +62,34 @@ def test_a_dead_run_is_healed_though_it_has_the_lease(monkeypatch: pytest.Monkey
     place.holder = LeaseHolder("0a0a0a0a", "another.example", 1, 0)
     assert place.heal(HERE) == 1
     place.holder = LeaseHolder("0b0b0b0b", socket.gethostname(), 0, 0)
-    monkeypatch.setattr(heal_all, "_lives", lambda pid: False)
+    monkeypatch.setattr(linux, "is_running", lambda pid: False)
     assert place.heal(HERE) == 1
+
+
+def test_a_killed_run_is_dead_before_its_parent_has_reaped_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    Place(monkeypatch)
+    site = fake_site(simulated=True)
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as run:
+        holder = LeaseHolder("0b0b0b0b", socket.gethostname(), run.pid, 0)
+        assert heal_all.may_live(site, holder) == 900
+        run.kill()
+        os.waitid(os.P_PID, run.pid, os.WEXITED | os.WNOWAIT)
+        assert heal_all.may_live(site, holder) == 0
+
+
+@pytest.mark.parametrize(("run", "is_released"), [("0a0a0a0a", True), ("0b0b0b0b", False)])
+def test_a_heal_that_fails_releases_only_the_lease_of_its_dead_run(
+    monkeypatch: pytest.MonkeyPatch, run: str, is_released: bool
+) -> None:
+    """The dead run may have had another host name, as in a container. The other run has begun during the heal."""
+    place, released = Place(monkeypatch), []
+
+    def fail(*_: object, **how: object) -> None:
+        place.holder = LeaseHolder(run, "another.example", 1, 0)
+        raise HealFailed("a guest is on a newer node")
+
+    monkeypatch.setattr(heal_all, "_heal_run", fail)
+    monkeypatch.setattr(heal_all, "break_lease", lambda *where: released.append(place.holder))
+    with pytest.raises(HealFailed):
+        place.heal(HERE)
+    assert bool(released) == is_released
