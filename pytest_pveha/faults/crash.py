@@ -18,6 +18,7 @@ from pytest_pveha.faults.resets import (
     RESET_ITSELF,
     SYSRQ,
     check_reset,
+    is_lost,
     mark,
     reset_at,
     reset_by_others,
@@ -143,7 +144,7 @@ class KernelCrash(Fault):
             return
         if self.returns:
             reset_silent_node(observer, self.node, self.tag)
-        else:
+        elif is_lost(observer, self.node):
             reset_node(observer, self.node, self.tag, f"nothing restarts {self.node} after a kernel panic")
 
     def healed(self, observer: Observer) -> Answer:

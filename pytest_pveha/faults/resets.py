@@ -126,12 +126,8 @@ def reset_silent_node(observer: Observer, name: str, tag: str) -> None:
     """Reset a silent node that should have restarted by itself, once it has been silent for longer than a boot.
 
     A new power event in its BMC's log starts that time again, and a node that stays off is switched on at once.
-    A node that is still a member isn't reset, because then only our own connection to it is broken.
     """
     bmc = observer.site.nodes[name].bmc
-    membership = observer.look().membership
-    if membership is not None and membership.online.get(name):
-        return
     if bmc is not None and _stays_off(observer, bmc):
         reset_node(observer, name, tag, f"{name} was switched off")
         return
@@ -139,12 +135,24 @@ def reset_silent_node(observer: Observer, name: str, tag: str) -> None:
     last_event = None if bmc is None else _last_logged(observer, name, bmc)
     if (
         silent_since is None
+        or not is_lost(observer, name)
         or _may_be_booting(observer, name, silent_since)
         or _may_be_booting(observer, name, last_event)
     ):
         return
     minutes = (observer.site.clock.now().mono - silent_since) // (60 * SECOND)
     reset_node(observer, name, tag, f"{name} didn't respond for {minutes} min")
+
+
+def is_lost(observer: Observer, name: str) -> bool:
+    """Whether a silent node is really gone. If it is still a member, or all nodes are silent, we may only be cut off.
+
+    Its BMC or PDU may still obey us then, and a reset would crash the guests that have returned to it.
+    """
+    membership = observer.look().membership
+    if membership is not None:
+        return not membership.online.get(name)
+    return any(answers(observer, node) for node in _others(observer, name))
 
 
 def _stays_off(observer: Observer, bmc: Bmc) -> bool:

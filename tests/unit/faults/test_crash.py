@@ -334,9 +334,28 @@ def test_a_restart_in_the_log_of_the_bmc_begins_a_new_boot() -> None:
     assert first >= SLOWEST
 
 
-def test_a_member_that_we_cannot_reach_is_not_reset() -> None:
+@pytest.mark.parametrize("fault", [CRASH, replace(CRASH, returns=False), KILLED, FROZEN])
+def test_a_member_that_we_cannot_reach_is_not_reset(fault: Fault) -> None:
     site = Field(answers=False, heard=True)
-    assert resets(CRASH, site, observer(site), 2 * SLOWEST) == []
+    assert resets(fault, site, observer(site), 2 * SLOWEST) == []
+
+
+@pytest.mark.parametrize("fault", [CRASH, replace(CRASH, returns=False), KILLED, FROZEN])
+@pytest.mark.parametrize("responding", [(), ("n2",)])
+def test_without_the_api_a_node_is_reset_only_if_another_responds(
+    monkeypatch: pytest.MonkeyPatch, fault: Fault, responding: tuple[str, ...]
+) -> None:
+    """If none does, we are cut off, and the node may be back with its guests."""
+
+    def unreachable(site: Field) -> Membership:
+        raise Unreachable("no API endpoint answered")
+
+    monkeypatch.setattr(Field, "membership", unreachable)
+    monkeypatch.setattr(crash_resets, "answers", lambda observer, node: node.name in responding)
+    monkeypatch.setattr(crash_resets, "_last_reset", lambda *_: None)
+    site = Field(answers=False)
+    site.others = [Victim(site, "n2")]
+    assert bool(resets(fault, site, observer(site), 2 * SLOWEST)) == bool(responding)
 
 
 def test_a_node_that_is_off_is_switched_on_at_once() -> None:
