@@ -5,8 +5,10 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.cli.assess.assessment import Assessment
+from pytest_pveha.faults.safety.objections.codes import CAUSES, ObjectionKind
 from pytest_pveha.sim.defects import DEFECTS
 from pytest_pveha.sim.defects.definition import Catch
+from pytest_pveha.terms.finding import CODES
 from tests.proof.mutants.sites import SITES
 from tests.simulated.cli.assess.assess_kit import played
 from tests.support.proof import keep
@@ -64,8 +66,12 @@ SHOWN = {
 
 
 def names(result: Assessment, catch: Catch) -> bool:
+    """An assessment lists what it can't tell apart from its findings."""
+    if CAUSES.get(catch.finds) is ObjectionKind.UNKNOWN:
+        (code,) = (code for code in CODES if code.name == catch.finds)
+        return any(why.startswith(code(*catch.naming).headline) for why in result.checked.untold)
     named = catch.found_in({"reason": "", "findings": result.to_json()["findings"]})
-    if catch.verdict == "inconclusive" and catch.naming:  # an assessment lists these apart from its findings
+    if catch.verdict == "inconclusive" and catch.naming:
         named |= any(all(word in why for word in catch.naming) for why in result.checked.untold)
     return named
 
