@@ -8,6 +8,8 @@ from pytest_pveha.event import play
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.inventory import grants
 from pytest_pveha.judge.classic import RESTORE
+from pytest_pveha.logbook.journal import of_kind
+from pytest_pveha.logbook.kinds import OutlookLine
 from pytest_pveha.observe.copies import RestoredCopy
 from pytest_pveha.run.planning.unseen_needs import untried_hardware
 from pytest_pveha.run.run import Run
@@ -37,7 +39,8 @@ def booted_copy(
     whole_run: Run, test: SuiteTest, own: Scenario | Claims, objectives: Objectives, guest: Guest
 ) -> RestoredCopy:
     """Return the guest's copy, after it has booted and was removed. Raise what has kept it from that."""
-    terms = GroupTerms(objectives, lambda sid: _may_join(whole_run, sid), untried_hardware(whole_run.asked.staging))
+    untried = untried_hardware(whole_run.asked.staging)
+    terms = GroupTerms(objectives, lambda sid: _may_join(whole_run, sid), untried, _starts_together(whole_run))
     if isinstance(own, Scenario):
         results = boot_copies(own, [guest], terms)
     else:
@@ -57,6 +60,13 @@ def booted_copy(
     if isinstance(result, BaseException):
         raise result
     return result
+
+
+def _starts_together(run: Run) -> dict[str, int]:
+    together: dict[str, int] = {}
+    for _, outlook in of_kind(run.journal.lines, OutlookLine):
+        together |= {sid: guest.starts_together for sid, guest in outlook.guests.items()}
+    return together
 
 
 def _may_join(run: Run, sid: str) -> bool:

@@ -113,10 +113,18 @@ class GuestRecovery:
 
     @property
     def stretch(self) -> float:
-        """The factor by which more guests start with it than when it was timed. At worst, boots share one resource."""
-        if self.boot is None or not self.boot.starts_together:
+        """The factor by which its boot may be slower, because more guests start with it than when it was timed.
+
+        At worst, boots share one resource. Each further guest then adds the part of the boot that was this guest's own.
+        """
+        boot = self.boot
+        if boot is None or not boot.starts_together:
             return 1.0
-        return max(1.0, self.outlook.starts_together / max(self.booted_with, self.boot.starts_together))
+        timed_with = max(self.booted_with, boot.starts_together)
+        own_part = 1 / timed_with
+        if boot.shared and boot.shared.share_of_others and boot.high:
+            own_part = max(own_part, 1 - boot.shared.share_of_others / boot.high)
+        return 1 + own_part * max(0, self.outlook.starts_together - timed_with)
 
     @property
     def booted_with_fewer(self) -> bool:

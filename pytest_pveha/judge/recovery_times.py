@@ -94,8 +94,8 @@ def _in_largest_group(copies: Sequence[Timed]) -> SharedBoot | None:
     timings = [timed for timed in timings if not timed.unfinished and (not timed.missing or _only_asked_in_vain(timed))]
     if not timings:
         return None
-    largest = max(timed.group.copies for timed in timings if timed.group)
-    return SharedBoot(largest, max(timed.high for timed in timings), timings[0].run)
+    largest = max((timed.group for timed in timings if timed.group), key=lambda group: group.copies)
+    return SharedBoot(largest.copies, max(timed.high for timed in timings), timings[0].run, largest.share_of_others)
 
 
 def _only_asked_in_vain(copy: Timed) -> bool:

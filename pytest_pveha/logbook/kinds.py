@@ -1164,6 +1164,8 @@ class GroupBoot(Shape):
     """The most seconds from the moment that its ``needs`` are back until its own services are."""
     also_asked: Omitted[Sequence[str]] = ()
     """The guests that it asked for in vain, although it lacked no service that we know of."""
+    share_of_others: Omitted[float] = 0.0
+    """The seconds of its first boot that went to the other copies, if all boots share one resource."""
 
 
 @model
@@ -1228,6 +1230,8 @@ class SharedBoot(Shape):
     copies: int = 1
     high: float = 0.0
     run: str = ""
+    share_of_others: Omitted[float] = 0.0
+    """As in ``GroupBoot``."""
 
 
 @model

@@ -25,7 +25,7 @@ from pytest_pveha.run.planning.prerequisites import granted_faults, refusing_som
 from pytest_pveha.run.read_only import unrecorded_observer, visited
 from pytest_pveha.run.selection.copy_groups import FIXTURE
 from pytest_pveha.run.selection.suite_test import SuiteTest
-from pytest_pveha.scenario.copy_groups.group import restores_at_once
+from pytest_pveha.scenario.copy_groups.restore_speed import AT_ONCE
 from pytest_pveha.scenario.footprint import loses_a_node
 from pytest_pveha.scenario.takeover_steps import takeover_steps
 from pytest_pveha.staging.provision.layout import OwnGuest
@@ -133,11 +133,10 @@ def room_for_groups(inventory: InventoryFile, site: Site, tests: Sequence[SuiteT
             return [f"We can't tell how much memory and space the copies take: {error}."]
         memory = max(sum(map(configured_memory, group)) for group in configs)
         size = max(sum(sum(new_volumes(config, config)) for config in group) for group in configs)
-        at_once = restores_at_once(inventory.model.objectives.restore_rto)
         lines.append(
             f"Up to {max(map(len, groups))} restored copies boot at once, with {gib(memory)} of free memory and "
-            f"{gib(size)} of storage {restore.storage}; fewer if they don't fit. They are restored {at_once} at a "
-            "time, and may slow the guests on their storage and node."
+            f"{gib(size)} of storage {restore.storage}. If they don't fit, they boot in turns, and some are restored "
+            f"twice. Up to {AT_ONCE} restores run at a time, and may slow the guests on their storage and node."
         )
     restored = {test.footprint.guest for test in tests if FIXTURE in test.fixtures}
     if inventory.may_group_copies and any(sid not in inventory.own_ids for sid in restored):

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.backup_restore import Choice, chosen
 from pytest_pveha.faults.safety.objections.backups import NO_ROOM_FOR_A_COPY
@@ -14,9 +15,10 @@ from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.copies import RestoredCopy
 from pytest_pveha.observe.side_by_side import Steps, side_by_side
 from pytest_pveha.readiness.backups import verified
-from pytest_pveha.scenario.copy_groups.member import Member
+from pytest_pveha.scenario.copy_groups.member import Member, share_of_others
 from pytest_pveha.scenario.copy_groups.needs import Needs
-from pytest_pveha.scenario.copy_groups.room import Room, node_for
+from pytest_pveha.scenario.copy_groups.restore_speed import AT_ONCE, RestoreSpeed
+from pytest_pveha.scenario.copy_groups.room import Room, best_company, node_for
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.terms import ha_timers
@@ -34,17 +36,14 @@ class GroupTerms:
     objectives: Objectives
     may_join: Callable[[str], bool]
     """Whether that guest may be restored for a copy that needs it."""
-    on_recovery_node: Collection[str] = ()
+    on_recovery_node: Collection[str]
     """The VMs whose copies must show their hardware where HA would start them."""
+    starts_together: Mapping[str, int]
+    """Guest → how many guests HA may start at once on its recovery node."""
 
     def hold(self, guest: Guest) -> float:
         """Return the seconds that the guest's RTO leaves after its earliest start. A later need makes it late."""
         return max(_SHORTEST_HOLD, self.objectives.rto.of(guest) - ha_timers.FENCED[0])
-
-
-def restores_at_once(restore_rto: float | None) -> int:
-    """Return how many copies are restored at a time. A restore whose time the inventory limits isn't slowed down."""
-    return 4 if restore_rto is None else 1
 
 
 def boot_copies(run: Scenario, guests: Sequence[Guest], terms: GroupTerms) -> dict[str, RestoredCopy | BaseException]:
@@ -53,8 +52,10 @@ def boot_copies(run: Scenario, guests: Sequence[Guest], terms: GroupTerms) -> di
         with run.only_for(guest.sid):
             run.check(verified(guest))
     results: dict[str, RestoredCopy | BaseException] = {}
+    speed = RestoreSpeed(terms.objectives.restore_rto)
     while left := [guest for guest in guests if guest.sid not in results]:
-        for member in _Group(run, terms).boot(left):
+        neighbours = [guest for guest in guests if not isinstance(results.get(guest.sid), BaseException)]
+        for member in _Group(run, terms, speed).boot(left, neighbours):
             results[member.sid] = member.error or member.copy
     return results
 
@@ -62,30 +63,38 @@ def boot_copies(run: Scenario, guests: Sequence[Guest], terms: GroupTerms) -> di
 class _Group:
     """The copies that run on one node at the same time."""
 
-    def __init__(self, run: Scenario, terms: GroupTerms) -> None:
-        self._run, self._observer, self._terms = run, run.observer, terms
+    def __init__(self, run: Scenario, terms: GroupTerms, speed: RestoreSpeed) -> None:
+        self._run, self._observer, self._terms, self._speed = run, run.observer, terms, speed
         self._members: dict[str, Member] = {}
         self._needs = Needs(run.observer, self._members, terms.may_join, self._join)
         self._removals = ExitStack()
+        self._too_slow_to_share: list[Member] = []
         self._room: Room | None = None
         """Known once the first copy has its node."""
         self._started: list[Member] = []
         """Those that were started at once, and aren't checked yet."""
         self._boot_ends: dict[str, int] = {}
+        self._loads: dict[str, tuple[int, int]] = {}
+        """When the system of each copy that was started at once began and ended its boot."""
+        self._wanted_size = 0
+        """How many copies should start at once; 0 once they have."""
         self._may_shrink = False
         """Whether a needed copy may get less memory than its original."""
 
-    def boot(self, guests: Sequence[Guest]) -> list[Member]:
-        """Take as many of the guests as fit, and at least one. Return those that have had their turn."""
+    def boot(self, guests: Sequence[Guest], neighbours: Sequence[Guest]) -> list[Member]:
+        """Take as many of the guests as fit, and at least one. Return those that have had their turn.
+
+        ``neighbours`` are all guests that fail together with these, and these themselves.
+        """
         node = ""
         if len(guests) > 1:
             node, guests = node_for(self._observer, guests, self._terms.on_recovery_node)
+        self._wanted_size = min(len(neighbours), max(self._terms.starts_together.get(one.sid, 0) for one in guests))
         members = [self._member(guest) for guest in guests]
         with self._removals:
             self._restore(members, node)
             members = [member for member in members if member.sid in self._members]
-            self._started = self._start(members)
-            self._boot_ends = {member.sid: member.first_wait_ended for member in self._started}
+            self._start_at_once(members, self._restore_company(members, neighbours))
             self._needs.hold_those_that_ask(self._started)
             self._settle_in_turns()
             for member in list(self._started):
@@ -98,19 +107,33 @@ class _Group:
         return member
 
     def _restore(self, members: Sequence[Member], node: str) -> None:
-        steps = (member.by_itself(self._restore_if_it_fits(member, node)) for member in members)
-        side_by_side(self._observer, steps, restores_at_once(self._terms.objectives.restore_rto))
+        """Restore the group's own copies: side by side, as far as their times have room for that."""
+        first = members[:1] if self._speed.is_needed else []
+        self._restore_at_once(first, node)
+        self._restore_at_once(members[len(first) :], node)
+        for member in self._too_slow_to_share:
+            self._restore_at_once([member], node)
 
-    def _restore_if_it_fits(self, member: Member, node: str) -> Steps[None]:
+    def _restore_at_once(self, members: Sequence[Member], node: str) -> None:
+        at_once = min(AT_ONCE, len(members))
+        steps = (member.by_itself(self._restore_if_it_fits(member, node, at_once)) for member in members)
+        side_by_side(self._observer, steps, at_once)
+
+    def _restore_if_it_fits(self, member: Member, node: str, at_once: int) -> Steps[None]:
         """Restore the guest as a member. If it doesn't fit beside the others, it stays for a later group."""
-        others = list(self._copies())
+        others, site = list(self._copies()), self._observer.site
         self._members[member.sid] = member
         try:
-            choice = chosen(self._observer, member.guest, node)
+            choice = replace(chosen(self._observer, member.guest, node), at_once=at_once)
             if self._may_shrink and self._room is not None:
-                choice = self._room.shrunk(choice)
-            if self._takes_room(choice, is_first=not others):
+                choice = self._room.shrunk(choice, max(1, self._followers))
+            if at_once > 1 and not (member.is_needed or self._speed.may_share(choice.backup.size)):
+                self._too_slow_to_share.append(member)
+            elif self._takes_room(choice, is_first=not others):
+                began = site.clock.now().mono
                 yield from member.restore(choice, others)
+                if at_once == 1:
+                    self._speed.size, self._speed.seconds = choice.backup.size, (site.clock.now().mono - began) / SECOND
                 return
         except PreflightRefused as refused:
             reasons = {why.code for why in carried_by(refused)}
@@ -123,24 +146,56 @@ class _Group:
         """Reserve the copy's memory and space, if it fits. The safety check alone decides about the first."""
         if self._room is None or is_first:
             self._room = Room(self._observer.site, choice.node, choice.terms.storage)
-        elif not self._room.fits(choice):
+        elif not self._room.fits(choice, self._followers):
             return False
         self._room.reserve(choice)
         return True
 
-    def _start(self, members: Sequence[Member]) -> list[Member]:
+    @property
+    def _followers(self) -> int:
+        """How many copies should follow the next one."""
+        return max(0, self._wanted_size - len(list(self._copies())) - 1)
+
+    def _restore_company(self, members: Sequence[Member], neighbours: Sequence[Guest]) -> list[Member]:
+        """Fill a small group up with other guests of its node. They get less memory if they need that to fit."""
+        vacancies = self._wanted_size - len(list(self._copies()))
+        if self._room is None or not 0 < vacancies < self._wanted_size:
+            return []
+        others = [guest for guest in neighbours if guest.sid not in self._members and self._terms.may_join(guest.sid)]
+        guests = best_company(self._observer.site, others, [member.guest for member in members])
+        company = [self._member(guest, is_needed=True) for guest in guests[:vacancies]]
+        self._may_shrink = True
+        self._restore_at_once(company, self._room.node)
+        self._may_shrink = False
+        return company
+
+    def _start_at_once(self, members: Sequence[Member], company: Sequence[Member]) -> None:
+        """Follow the first boots, and remove the company."""
+        self._wanted_size = 0
+        self._started = self._start(members, company)
+        self._boot_ends = {member.sid: member.first_wait_ended for member in self._started}
+        for member in (*self._started, *company):
+            if member.is_there:
+                self._boot_ends.setdefault(member.sid, self._observer.site.clock.now().mono)
+                self._loads[member.sid] = member.first_boot
+        for member in company:
+            self._drop(member)
+
+    def _start(self, members: Sequence[Member], company: Sequence[Member] = ()) -> list[Member]:
         restored = [member for member in members if member.is_there]
-        side_by_side(self._observer, (member.by_itself(member.boot(self._needs.may_be_helped)) for member in restored))
+        boots = [member.by_itself(member.start_only()) for member in company if member.is_there]
+        boots += [member.by_itself(member.boot(self._needs.may_be_helped)) for member in restored]
+        side_by_side(self._observer, boots)
         return restored
 
     def _join(self, sids: Collection[str]) -> None:
         """Restore and boot the copies of needed guests. If they don't fit, those that nobody needs make room."""
         assert self._room is not None
         members = [self._member(self._observer.site.guests[sid], is_needed=True) for sid in sorted(sids)]
-        self._restore(members, self._room.node)
+        self._restore_at_once(members, self._room.node)
         if without_room := [member for member in members if member.has_no_room]:
             self._remove([member for member in self._started if not self._needs.is_wanted(member.sid)])
-            self._restore(without_room, self._room.node)
+            self._restore_at_once(without_room, self._room.node)
         self._start(members)
 
     def _settle_in_turns(self) -> None:
@@ -174,16 +229,20 @@ class _Group:
 
     def _remove(self, members: Sequence[Member]) -> None:
         """Check these copies while they still have each other, and free their room."""
-        assert self._room is not None
         running = [member for member in members if member.is_there]
         for member in running:
             if member in self._started:
                 self._finish(member)
         for member in running:
-            member.remove()
-            self._room.release(member.sid)
-            self._needs.forget(member.sid)
-            del self._members[member.sid]  # so that it can join again
+            self._drop(member)
+
+    def _drop(self, member: Member) -> None:
+        """Remove the copy and forget it, so that its guest can join again."""
+        assert self._room is not None
+        member.remove()
+        self._room.release(member.sid)
+        self._needs.forget(member.sid)
+        del self._members[member.sid]
 
     def _finish(self, member: Member) -> None:
         self._started.remove(member)
@@ -194,7 +253,9 @@ class _Group:
         others_booted = [end for sid, end in self._boot_ends.items() if sid != member.sid]
         if others_booted or member.lacks_a_service:
             member.require_room()
-        member.finish(self._needs.result(member, len(self._boot_ends)), alone_since=max(others_booted, default=0))
+        group = self._needs.result(member, len(self._boot_ends))
+        group = replace(group, share_of_others=share_of_others(self._loads, member.sid))
+        member.finish(group, alone_since=max(others_booted, default=0))
         yield from ()
 
     def _copies(self) -> Iterator[RestoredCopy]:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from itertools import pairwise
 from typing import Final
 
 from pytest_pveha.clock import READ, SECOND
@@ -47,6 +48,18 @@ class _Start:
         if self.booted and other.booted:
             delays.append((self.booted - self.began) - (other.booted - other.began))
         return max(delays)
+
+
+def share_of_others(boots: Mapping[str, tuple[int, int]], sid: str) -> float:
+    """Return the seconds of that copy's boot that went to the others, if all share one resource in equal parts."""
+    began, ended = boots[sid]
+    moments = sorted(moment for boot in boots.values() for moment in boot if began <= moment <= ended)
+    share = 0.0
+    for since, until in pairwise(moments):
+        if since < until:
+            booting = sum(begin <= since < end for begin, end in boots.values())
+            share += (until - since) * (1 - 1 / booting)
+    return round(share / SECOND, 1)
 
 
 class Member(OneCopy):
@@ -96,6 +109,12 @@ class Member(OneCopy):
         return self._starts[-1].began
 
     @property
+    def first_boot(self) -> tuple[int, int]:
+        """When it began to run, and until when its system was surely booting."""
+        first = self._starts[0]
+        return first.began, first.booted or first.responded
+
+    @property
     def was_restarted(self) -> bool:
         return len(self._starts) > 1
 
@@ -124,6 +143,10 @@ class Member(OneCopy):
         self.begin_restore(choice, beside, connected=self._run.site.may_connect_copies, is_needed=self.is_needed)
         yield from self.end_restore(self._expect)
         self._restored_at = self._clock.now().mono
+
+    def start_only(self) -> Steps[None]:
+        """Start a copy that only loads the node, and wait for its first response."""
+        yield from self._start(self.wait_for)
 
     def boot(self, may_be_helped: Callable[[Member], bool]) -> Steps[None]:
         """Start the copy for the first time, and follow its boot."""

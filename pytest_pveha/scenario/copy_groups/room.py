@@ -11,15 +11,18 @@ from typing import Final, NamedTuple
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.backup_restore import Choice, recovery_nodes
 from pytest_pveha.faults.safety.objections.backups import NEARFULL
+from pytest_pveha.handles.backup.isolation import new_volumes
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.passes import one_pass
+from pytest_pveha.terms.guest_id import GuestId
 
 _STEP: Final = 512 * 2**20
 """A smaller memory is a multiple of these bytes."""
+_SOON_RESTORED: Final = 100 * 2**30
 
 
 class Room:
@@ -34,22 +37,43 @@ class Room:
             self._memory = free_memory(site.memory()).get(node, 0)
             self._space = NEARFULL * usage.total - usage.used
 
-    def fits(self, choice: Choice) -> bool:
-        copies = [*self._reserved.values(), choice]
-        memory, size = sum(copy.memory for copy in copies), sum(copy.size(self._site) for copy in copies)
-        return choice.node == self.node and memory <= self._memory and size < self._space
+    def fits(self, choice: Choice, followers: int) -> bool:
+        """Return whether the copy fits, and leaves a little memory for each of so many further copies."""
+        size = sum(copy.size(self._site) for copy in (*self._reserved.values(), choice))
+        has_memory = choice.memory + followers * _STEP <= self._memory_left
+        return choice.node == self.node and has_memory and size < self._space
 
-    def shrunk(self, choice: Choice) -> Choice:
-        """Return the choice with half of the memory that is left, if it needs more than is left. Others may follow."""
-        left = self._memory - sum(copy.memory for copy in self._reserved.values())
-        size = int(left / 2 // _STEP) * _STEP
-        return replace(choice, less_memory=size) if size > 0 and choice.memory > left else choice
+    def shrunk(self, choice: Choice, followers: int) -> Choice:
+        """Return the choice with an equal part of the memory that is left, if it would leave its followers none."""
+        size = int(self._memory_left / (followers + 1) // _STEP) * _STEP
+        is_too_large = choice.memory + followers * _STEP > self._memory_left
+        return replace(choice, less_memory=size) if is_too_large and 0 < size < choice.memory else choice
+
+    @property
+    def _memory_left(self) -> float:
+        return self._memory - sum(copy.memory for copy in self._reserved.values())
 
     def reserve(self, choice: Choice) -> None:
         self._reserved[choice.guest.sid] = choice
 
     def release(self, sid: str) -> None:
-        del self._reserved[sid]
+        self._reserved.pop(sid, None)
+
+
+def best_company(site: Site, others: Sequence[Guest], group: Sequence[Guest]) -> list[Guest]:
+    """Return those of ``others`` that may boot beside a small group, the best first.
+
+    A VM loads a node more than a container. No guest is restored for that if it takes much longer than the group.
+    """
+    sizes: dict[str, int] = {}
+    with suppress(SiteError), one_pass(site.clock):
+        state = ClusterState.of_pass(site)
+        for guest in (*group, *others):
+            if hardware := state.hardware(guest.sid):
+                sizes[guest.sid] = sum(new_volumes(hardware.config, hardware.config))
+    largest = max(_SOON_RESTORED, *(sizes.get(guest.sid, 0) for guest in group))
+    company = [guest for guest in others if guest.sid in sizes and sizes[guest.sid] <= largest]
+    return sorted(company, key=lambda guest: (GuestId.of(guest.sid).is_container, sizes[guest.sid]))
 
 
 class _Merit(NamedTuple):

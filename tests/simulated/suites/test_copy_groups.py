@@ -54,13 +54,15 @@ def guest(sid, node="pve1", needs=None, gives_up=False, retry=2, **more):
     return {"id": sid, "node": node, "boot_seconds": 10, "services": services, **more}
 
 
-def restored(*guests, faults=None, never_touch=(), words=RESTORES, within="2 min", **simulator):
+def restored(*guests, faults=None, never_touch=(), words=RESTORES, within="2 min", restore_rto=None, **simulator):
     """Return the run that restores these guests. An RTO of 3 minutes makes each hold a minute long."""
     blocks = {
         "guests": [{"id": one["id"], "tier": "gold"} for one in guests if one.get("ha", True)],
         "objectives": {"tiers": {"gold": {"rto": "3 min"}}},
         "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "shared", "boot_within": within}},
     }
+    if restore_rto:
+        blocks["objectives"]["restore_rto"] = restore_rto
     with whole_run.place() as here:
         if faults:
             cluster = whole_run.YAML().load(here.inventory())["cluster"]["name"]
@@ -143,11 +145,34 @@ def test_a_slow_service_isnt_taken_for_one_that_waits():
 
 
 @pytest.mark.slow
-def test_copies_that_dont_fit_together_form_smaller_groups():
+def test_copies_that_dont_fit_together_boot_in_turns_but_with_as_many_as_ha_starts():
     guests = [guest(f"vm:10{number}", memory="20 GiB", memory_used="1 GiB") for number in (1, 2, 3)]
-    outcome = restored(*guests)
+    outcome = restored(*guests, boots_slow_down=1.0)
     assert set(verdicts(outcome).values()) == {"accepted"}, outcome.output
-    assert [group["copies"] for group in groups(outcome).values()] == [2, 2, 1]
+    assert [group["copies"] for group in groups(outcome).values()] == [2, 2, 2]
+    assert restores(outcome) == ["vm:101", "vm:102", "vm:103", "vm:101"]
+    assert boots(outcome)["vm:103"]["high"] > 18
+
+
+@pytest.mark.slow
+def test_the_company_of_a_large_copy_gets_less_memory():
+    guests = (
+        guest("vm:101", memory="36 GiB", memory_used="1 GiB"),
+        guest("vm:102", memory="36 GiB", memory_used="1 GiB"),
+    )
+    outcome = restored(*guests, guest("vm:103", memory="36 GiB", memory_used="1 GiB"))
+    assert set(verdicts(outcome).values()) == {"accepted"}, outcome.output
+    assert [group["copies"] for group in groups(outcome).values()] == [2, 2, 2]
+    plans = [line.data["params"] for line in outcome.journal if line.kind == "fault.plan"]
+    assert {(plan["is_needed"], plan["memory"] == 36 * 2**30) for plan in plans} == {(False, True), (True, False)}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("restore_rto", "at_once"), [("2 h", [1, 2, 2]), ("3 min", [1, 1, 1])])
+def test_restores_share_the_server_only_if_their_limit_has_room_for_that(restore_rto, at_once):
+    outcome = restored(guest("vm:101"), guest("vm:102"), guest("vm:103"), restore_rto=restore_rto)
+    assert set(verdicts(outcome).values()) == {"accepted"}, outcome.output
+    assert [line.data["params"]["at_once"] for line in outcome.journal if line.kind == "fault.plan"] == at_once
 
 
 @pytest.mark.slow

@@ -8,12 +8,14 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.recovery import GuestRecovery, recoveries_of, with_needs
 from pytest_pveha.judge.recovery_times import measured, updated
 from pytest_pveha.judge.stored_come_back import ComeBack, InTime
 from pytest_pveha.logbook.kinds import BootLine, GroupBoot, GuestOutlook, RecoveryTimes, Services, SharedBoot, Timed
 from pytest_pveha.run.forecast import timing
+from pytest_pveha.scenario.copy_groups.member import share_of_others
 from pytest_pveha.terms.crashed_disks import mount_wait
 from tests.support.journal_builder import TEST, Entry, chained, ns
 from tests.unit.judge.test_come_back import journal, restore_of
@@ -25,7 +27,7 @@ WHOLE, LACKING = Services([80], compared=True), Services(compared=True, closed=[
 
 def copy(high: float = 20, together: int = 3, **group: Any) -> Timed:
     shown = GroupBoot(**{"copies": 3, "waited": 400} | group)
-    shared = SharedBoot(shown.copies, high) if shown.copies > 1 else None
+    shared = SharedBoot(shown.copies, high, "", shown.share_of_others) if shown.copies > 1 else None
     boot = Timed(0, high, by=Timed.COPY, ended=True, services=WHOLE, lacked_alone=[], group=shown)
     return replace(boot, shared=shared, starts_together=together)
 
@@ -156,12 +158,19 @@ def test_the_inventory_excuses_only_outside_machines(boots: list[Timed], declare
         (copy(60, together=2), 6, 325, InTime.YES),
         (merged(copy(60), restart(together=6)), 6, 325, InTime.YES),
         (copy(60), 12, 445, InTime.UNKNOWN),
+        pytest.param(copy(60, share_of_others=40), 5, 305, InTime.YES, id="beside boots as long as its own"),
+        pytest.param(copy(60, share_of_others=10), 5, 365, InTime.YES, id="beside short boots"),
         pytest.param(restart(60, together=0), 12, 265, InTime.YES, id="version 0.7"),
     ],
 )
 def test_more_guests_at_once_stretch_a_boot(boot: Timed, today: int, latest: float, in_time: InTime) -> None:
     recovery = shop(guest(SHOP, boot, starts_together=today))
     assert (recovery.latest, recovery.in_time, list(recovery.findings())) == (latest, in_time, [])
+
+
+def test_the_others_have_a_share_in_a_boot_only_while_they_boot_too() -> None:
+    boots = {SHOP: (0, 90 * SECOND), DB: (0, 30 * SECOND), DNS: (0, 10 * SECOND)}
+    assert [share_of_others(boots, sid) for sid in boots] == [16.7, 16.7, 6.7]
 
 
 def test_a_unit_that_is_not_enabled_is_not_blamed_on_a_name_server() -> None:

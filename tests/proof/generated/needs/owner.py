@@ -97,15 +97,19 @@ class OwnerWithNeeds(Owner):
     def _take_advice(self) -> bool:
         """Follow the record until it proposes nothing new. Return whether it has proposed anything."""
         for number in range(_MOST_STEPS):
+            proven = None
             if self._take_lines():
                 self._typed.clear()
             elif commands := next(self._new_steps(), None):
                 self._typed.append(commands)
+                proven = self.record.ids("guest")
                 self._type_step(commands)
             else:
                 return number > 0
             self._pause()
             self.record = self._write_record()
+            if proven is not None and set(self.record.ids("guest")) > set(proven):
+                self._typed.clear()  # a run that has made progress is worth another night
         return True
 
     def _take_lines(self) -> bool:
