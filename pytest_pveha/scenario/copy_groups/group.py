@@ -192,9 +192,11 @@ class _Group:
         """Restore and boot the copies of needed guests. If they don't fit, those that nobody needs make room."""
         assert self._room is not None
         members = [self._member(self._observer.site.guests[sid], is_needed=True) for sid in sorted(sids)]
+        # ask that first, because nobody wishes for a guest that didn't fit
+        unwanted = [member for member in self._started if not self._needs.is_wanted(member.sid)]
         self._restore_at_once(members, self._room.node)
         if without_room := [member for member in members if member.has_no_room]:
-            self._remove([member for member in self._started if not self._needs.is_wanted(member.sid)])
+            self._remove(unwanted)
             self._restore_at_once(without_room, self._room.node)
         self._start(members)
 

@@ -156,11 +156,7 @@ def test_copies_that_dont_fit_together_boot_in_turns_but_with_as_many_as_ha_star
 
 @pytest.mark.slow
 def test_the_company_of_a_large_copy_gets_less_memory():
-    guests = (
-        guest("vm:101", memory="36 GiB", memory_used="1 GiB"),
-        guest("vm:102", memory="36 GiB", memory_used="1 GiB"),
-    )
-    outcome = restored(*guests, guest("vm:103", memory="36 GiB", memory_used="1 GiB"))
+    outcome = restored(*(guest(f"vm:10{number}", memory="36 GiB", memory_used="1 GiB") for number in (1, 2, 3)))
     assert set(verdicts(outcome).values()) == {"accepted"}, outcome.output
     assert [group["copies"] for group in groups(outcome).values()] == [2, 2, 2]
     plans = [line.data["params"] for line in outcome.journal if line.kind == "fault.plan"]
@@ -194,6 +190,14 @@ def test_needed_guests_that_dont_fit_together_join_in_turns():
         "vm:102": (["vm:101", "vm:104"], None, None),
         "vm:105": (["vm:106"], None, None),
     }
+
+
+@pytest.mark.slow
+def test_a_vm_without_an_agent_stays_while_others_make_room_for_its_need():
+    large = {"memory": "36 GiB", "memory_used": "1 GiB"}
+    guests = guest("vm:101", needs="vm:103", agent=False), guest("vm:102", **large), guest("vm:103", "pve2", **large)
+    outcome = restored(*guests, words=("-k", "test_restored_beside and (101 or 102)", RESTORES[-1]), within="4 min")
+    assert groups(outcome)["vm:101"]["needs"] == ["vm:103"], outcome.output
 
 
 @pytest.mark.slow
