@@ -502,6 +502,8 @@ def _daemons(observer: Observer) -> Answer:
     not_running, starts, findings = [], [], []
     for name, (inactive, lost_at_boot) in states.items():
         not_running += [f"{unit} on {name}" for unit in inactive]
+        if masked := [unit for unit in inactive if lost_at_boot.get(unit) == "masked"]:
+            starts.append(command("systemctl", "unmask", *masked, on=name))
         starts += [command("systemctl", "enable", "--now", unit, on=name) for unit in inactive]
         if lost := {unit: state for unit, state in lost_at_boot.items() if unit not in inactive}:
             found = NOT_ENABLED(name, "; ".join(f"{unit} is {state}" for unit, state in lost.items()))
