@@ -286,7 +286,7 @@ def sites() -> bool:
         wall = time.monotonic() - begin
     say(f"readiness in {wall:.0f} s (goal: under 180); exit code {done.returncode}, {done.stdout.splitlines()[-1]}")
     # the inventory names no runbook, interval or switch of the BMCs, so three checks of each site are not proven
-    return wall < 180 and done.stdout.splitlines()[-1] == f"{SITES} sites: {SITES} not proven"
+    return wall < 180 and done.stdout.splitlines()[-1] == f"{SITES} clusters: {SITES} not proven"
 
 
 def paths() -> bool:

@@ -50,7 +50,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--pveha-scope",
         choices=SCOPES,
         default=None,
-        help="which targets: one-per-role (default on simulated sites), covering (on real ones), one-per-room, or all",
+        help="which targets: one-per-role (default if simulated), covering (on real clusters), one-per-room, or all",
     )
     group.addoption(
         "--pveha-preset",
@@ -83,7 +83,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption(
         "--pveha-keep-going", action="store_true", help="on a simulated cluster, run riskier tests after a failure, too"
     )
-    group.addoption("--pveha-real-only", action="store_true", help="refuse simulated sites (for CI that must mean it)")
+    group.addoption("--pveha-real-only", action="store_true", help="refuse a simulated cluster")
     group.addoption("--pveha-reports", metavar="DIR", help="where run folders go (default: reports/ beside the config)")
     group.addoption(
         "--pveha-signing-key",
@@ -139,7 +139,7 @@ def pytest_configure(config: pytest.Config) -> None:
     if planning:
         config.option.collectonly = True  # pytest itself then runs no test, even if our hooks are blocked
     if planning and (inventory is None or not is_for_us):
-        raise pytest.UsageError("--pveha-plan needs the site to plan for; name it with --pveha-inventory FILE")
+        raise pytest.UsageError("--pveha-plan needs the cluster to plan for; name it with --pveha-inventory FILE")
     if is_for_us:
         for marker in MARKERS:
             config.addinivalue_line("markers", marker)

@@ -201,7 +201,7 @@ def _consents(record: Record) -> RecordTable:
         period = f"{_minute(consent.not_before)} to {_minute(consent.not_after)}" if consent.granted_by else ""
         window = _lines(period, f"only {consent.window}" if consent.window else "")
         cells.append([grantor(consent), consent.ticket or "none", window, _when(*runs)])
-    columns = {"Granted by": 27, "Change ticket": 18, "Window (UTC)": 36, "Date and run": 19}
+    columns = {"Allowed by": 27, "Change ticket": 18, "Window (UTC)": 36, "Date and run": 19}
     return RecordTable(WHO_ALLOWED, columns, cells, background=True)
 
 

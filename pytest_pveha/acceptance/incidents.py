@@ -62,7 +62,7 @@ def _outages(folder: Path, site: DeclaredSite, runs: Sequence[SourceRun]) -> lis
         raise EvidenceError(f"changed since it was sealed: {findings[0]}")
     content = json.loads((folder / INCIDENT).read_bytes())
     if (content["site"], content["cluster"], content["simulated"]) != (site.site, site.cluster, site.simulated):
-        raise EvidenceError("it is about another site")
+        raise EvidenceError("it is about another cluster")
     return [outage_row(outage, f"{INCIDENTS}/{folder.name}", runs) for outage in content["outages"]]
 
 

@@ -158,9 +158,9 @@ class RecordInputs:
         )
         for name in inputs.folders:
             if not _FOLDER.fullmatch(name):
-                raise ValueError(f"{name!r} is no folder of the site")
+                raise ValueError(f"{name!r} is no folder of the cluster")
         if inputs.earlier and not RECORD_NAME.fullmatch(inputs.earlier.folder):
-            raise ValueError(f"{inputs.earlier.folder!r} is no record of the site")
+            raise ValueError(f"{inputs.earlier.folder!r} is no record of the cluster")
         return inputs
 
     @property

@@ -66,7 +66,7 @@ def _intact_analyses(reports: Path, inventory: InventoryFile) -> list[str]:
 def _search(site: Site, inventory: InventoryFile, past: History, files: ResultFiles, since: float) -> JournalSearch:
     """Seal the real outages since then, and return how far that has settled them. Raises PvehaError."""
     if (cluster := site.cluster.membership().cluster) != inventory.model.cluster.name:
-        raise SiteError(f"the site responds as cluster {cluster}")
+        raise SiteError(f"the nodes respond as cluster {cluster}")
     result = live.of_cluster(site.cluster, site.nodes, site.clock, since)
     result.outages = [outage for outage in result.outages if not outage.planned and not outage.by_test]
     if result.outages:

@@ -116,7 +116,7 @@ def steps(status: Status, commands: NextCommands, seen: Sequence[Repair] = ()) -
         yield NextStep("The inventory doesn't have the cluster's nodes. Bring it up to date:", (commands.init(),))
         return
     if site.runs and site.runs[-1].outcome is Outcome.DIRTY and not site.runs[-1].is_healed:
-        yield NextStep("The last run left something broken. Repair that first:", (commands.heal(),))
+        yield NextStep("The last run left something broken. Heal the cluster first:", (commands.heal(),))
     yield from _waivers_of_deleted_tests(site)
     yield from (repair.step for repair in repairs(status, seen))
     if _waits_for_a_person(status):

@@ -404,11 +404,11 @@ class Result:
         A built-in test changes nothing before its fault, so without one it merely hasn't run.
         """
         if self.test.without_fault and not is_own(self.id):
-            return Result.implied(self.run, self.id, Outcome.NOT_PROVEN, "the site needed a repair before its fault")
+            return Result.implied(self.run, self.id, Outcome.NOT_PROVEN, "the cluster needed a repair before its fault")
         findings = [finding for finding in self.findings if finding.verdict != Outcome.DIRTY]
         # a test, and not a step such as ``return[pve1]``
         if "::" in self.id:
-            headline = "the site needed a repair after this test"
+            headline = "the cluster needed a repair after this test"
             finding = replace(DIRTY(message=headline), remedy="Read its run's report, and repeat the test")
             if self.targets:  # its fault has hit something
                 findings.append(replace(finding, verdict=Outcome.REJECTED.value))

@@ -37,7 +37,7 @@ def update(path: Path, options: argparse.Namespace) -> int:
     way_in = _way_in(inventory, forwards, options, old_record["inventory"] if old_record else inventory_data)
     description = describe(way_in, trusted=lambda draft: None, say=lambda what: None, any_size=True)
     if old_record is None:
-        say(f"{record_of(path)} is missing, so the site is compared with the inventory itself")
+        say(f"{record_of(path)} is missing, so the cluster is compared with the inventory itself")
         old_inventory, old_simulator = _common(inventory_data, description.draft.data), description.simulator
     else:
         old_inventory, old_simulator = old_record["inventory"], old_record["simulator"]

@@ -66,7 +66,7 @@ def _load(config: pytest.Config, path: Path) -> tuple[InventoryFile, UpdateReque
     except PvehaError as error:
         raise pytest.UsageError(str(error)) from None
     if inventory.simulated and config.getoption("--pveha-real-only"):
-        raise pytest.UsageError(f"{inventory.path}: the site is simulated, and --pveha-real-only refuses such sites")
+        raise pytest.UsageError(f"{inventory.path}: the cluster is simulated, and --pveha-real-only refuses that")
     if not config.option.collectonly or only_plans(config):
         refuse_unsafe_plugins(config)
         if update is None and (notice := crash_notice(inventory)):  # `pveha update` has said it

@@ -39,7 +39,7 @@ class HtmlPage:
     def pytest_html_results_summary(self, prefix: list[str]) -> None:
         """Put the run's answer and a link to our report at the top of pytest-html's page."""
         if self._inventory.simulated:
-            text = f"The site {self._inventory.name} is simulated. This run proves nothing about a real cluster."
+            text = f"The cluster {self._inventory.name} is simulated. This run proves nothing about a real cluster."
             prefix.append(f"<p><strong>{escape(text)}</strong></p>")
         if (run := self._config.stash.get(OPEN_RUN, None)) is None:
             return
@@ -55,7 +55,7 @@ class HtmlPage:
             lines = (escape(words.joined(f"{fact.label}: {fact.value}.", fact.note)) for fact in summary.scope)
             prefix.append(f"<p><strong>{escape(summary.headline)}</strong><br>{'<br>'.join(lines)}</p>")
         prefix.append(
-            f"<p>Figures, findings and what to do next: {link}. Durations in the table are by the site's clock.</p>"
+            f"<p>Figures, findings and what to do next: {link}. Durations in the table are by the cluster's clock.</p>"
         )
 
     @pytest.hookimpl(optionalhook=True, tryfirst=True)

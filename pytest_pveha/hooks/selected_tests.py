@@ -169,7 +169,7 @@ class SelectedTests:
         for test in tests:
             add_missing_mark(test)
         if not self._request.only_lists and any(test.item.get_closest_marker("flaky") for test in tests):
-            raise pytest.UsageError(f"{ONE_BY_ONE}; take away the mark flaky (it would break the site again)")
+            raise pytest.UsageError(f"{ONE_BY_ONE}; take away the mark flaky (it would break the cluster again)")
         self._selection = without_excused(self._selection.with_tests(tests))
         return list(self._selection.tests)
 

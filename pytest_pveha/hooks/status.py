@@ -184,4 +184,6 @@ def _in_words(plan: FaultPlan) -> str:
         targets = f"osd.{plan.params['osd']} on {targets}"
     elif "unit" in plan.params:
         targets = f"{plan.params['unit']} on {targets}"
+    if about.proves == "bond-member-alone":
+        return f"cable trial ({targets})"
     return f"{'brief ' if plan.trial else ''}{about.proves.replace('-', ' ')} ({targets})"

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-ONE_BY_ONE = "tests that break a site go one at a time, once, in order"
+ONE_BY_ONE = "tests that break a cluster go one at a time, once, in order"
 
 
 def refuse_unsafe_plugins(config: pytest.Config) -> None:
@@ -17,15 +17,15 @@ def refuse_unsafe_plugins(config: pytest.Config) -> None:
         return getattr(options, name, None)
 
     unsafe = {
-        "-n (tests at the same time on one site)": given("numprocesses") or given("tx"),
-        "--looponfail (it would break the site again)": given("looponfail"),
-        "--reruns (it would break the site again)": (
+        "-n (tests at the same time on one cluster)": given("numprocesses") or given("tx"),
+        "--looponfail (it would break the cluster again)": given("looponfail"),
+        "--reruns (it would break the cluster again)": (
             given("reruns") or given("force_reruns") or _is_set(config, "reruns")
         ),
-        "--retries (it would break the site again)": given("retries") or _is_set(config, "retries"),
-        "--keep-duplicates (it would break the site again)": given("keepduplicates"),
+        "--retries (it would break the cluster again)": given("retries") or _is_set(config, "retries"),
+        "--keep-duplicates (it would break the cluster again)": given("keepduplicates"),
         "--forked (what a test broke would be forgotten with its process)": given("forked"),
-        "--count (it would break the site again)": (given("count") or 1) != 1,
+        "--count (it would break the cluster again)": (given("count") or 1) != 1,
         "--random-order (from harmless to harsh)": (
             # pytest-random-order gives its default a type of its own
             given("random_order_enabled") or type(given("random_order_bucket")) is str
@@ -33,7 +33,7 @@ def refuse_unsafe_plugins(config: pytest.Config) -> None:
         "pytest-randomly (type -p no:randomly)": (
             config.pluginmanager.hasplugin("randomly") and given("randomly_reorganize") is not False
         ),
-        "--timeout-method=thread (it would end the process with the site still broken; type signal)": (
+        "--timeout-method=thread (it would end the process with the cluster still broken; type signal)": (
             given("timeout_method") == "thread" or "thread" in _ini(config, "timeout_method")
         ),
     }

@@ -83,7 +83,7 @@ def consent_refusals(
         return
     if consent is None:
         yield (
-            f"{where}: consent: there is none, so nothing is broken on this site; "
+            f"{where}: consent: there is none, so nothing is broken on this cluster; "
             "add a consent block (docs/reference/inventory.md) once the change is approved"
         )
         return
@@ -182,7 +182,7 @@ def _protected(consent: Consent, target: str | None) -> str | None:
 
 def _not_given(consent: Consent) -> str | None:
     if not consent.destructive:
-        return "destructive: is false, so nothing is broken on this site; set it to true once the change is approved"
+        return "destructive: is false, so nothing is broken on this cluster; set it to true once the change is approved"
     return None
 
 
@@ -241,7 +241,7 @@ def _no_reset(consent: Consent, *, site_reset: bool) -> str | None:
 def _not_combined(consent: Consent, *, combined: bool) -> str | None:
     if combined and not consent.combined:
         return (
-            "combined: is false, and this test breaks something while the site recovers from something else; "
+            "combined: is false, and this test breaks something while the cluster recovers from something else; "
             "leave that test out, or have combined granted"
         )
     return None

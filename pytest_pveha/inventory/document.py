@@ -208,7 +208,7 @@ def _bytes(path: Path) -> bytes:
         os.close(descriptor)
     if len(raw) > MAX_BYTES:
         raise InventoryError(
-            f"{name}: is larger than {MAX_BYTES // 1024} KiB; expected an inventory, one site a file ({SUPPORTED})"
+            f"{name}: is larger than {MAX_BYTES // 1024} KiB; expected an inventory, one cluster a file ({SUPPORTED})"
         )
     return raw
 

@@ -254,7 +254,7 @@ class InventoryFile:
             InventoryError: the result is invalid.
         """
         if not self.simulated:
-            raise ValueError("only a simulated site can be supplied with addresses")
+            raise ValueError("only a simulated cluster can be supplied with addresses")
         data = _merged(self._document.data, extra)
         return replace(self, model=checked(self._document, data), _with_rules=None).with_found(self.found)
 

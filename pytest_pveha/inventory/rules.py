@@ -538,7 +538,7 @@ def real_site_is_complete(inventory: Inventory) -> Iterator[InventoryFinding]:
     """A real site has the settings that the simulator would supply."""
     if inventory.simulator is not None:
         return
-    tail = "; it is needed on a real site (without a simulator block)"
+    tail = "; it is needed on a real cluster (without a simulator block)"
     if inventory.cluster.api is not None:
         yield from _real_api(inventory.cluster.api, len(inventory.nodes), tail)
     elif inventory.cluster.proxmox:
@@ -574,7 +574,7 @@ def _real_api(api: Api, node_count: int, tail: str) -> Iterator[InventoryFinding
 
 def _real_node(where: Where, node: Node) -> Iterator[InventoryFinding]:
     """A node of a real site has an address, a known host key, and all that its BMC's driver needs."""
-    tail = "; it is needed on a real site (without a simulator block)"
+    tail = "; it is needed on a real cluster (without a simulator block)"
     if node.address is None:
         yield InventoryFinding((*where, "address"), f"is missing; expected an IP address or host name{tail}")
     if node.ssh.known_hosts is None and node.ssh.host_key is None:
@@ -593,7 +593,7 @@ def simulated_site_touches_nothing_real(inventory: Inventory) -> Iterator[Invent
             if device is not None and not device.simulated and not device.reaches_this_machine_alone():
                 yield InventoryFinding(
                     ("nodes", name, key, "address"),
-                    f"the site is simulated, and the simulator plays no device of driver {device.driver}; "
+                    f"the cluster is simulated, and the simulator plays no device of driver {device.driver}; "
                     "expected an address of this machine, like 127.0.0.1, where you play it",
                 )
 

@@ -25,7 +25,8 @@ UNMEASURED: Final = (
 )
 """The remedy if a measure or a rule lacks observations."""
 _TOO_CLOSE: Final = (
-    "Repeat the test. If the objective lies within the measured range again, improve the site, or allow more in {place}"
+    "Repeat the test. If the objective lies within the measured range again, improve the cluster, or allow more in "
+    "{place}"
 )
 _LIMIT_IN_TEST: Final = "limit_in_test"
 

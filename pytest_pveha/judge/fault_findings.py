@@ -19,7 +19,7 @@ NOT_HEALED: Final = define("not-healed", "{fault} was not healed", HEAL, verdict
 HEAL_UNSEEN: Final = define(
     "heal-not-seen",
     "{fault} was closed as healed, but nobody saw that it was undone",
-    "Check the site",
+    "Check the cluster",
     verdict="dirty",
 )
 UNDONE: Final = define(

@@ -21,20 +21,20 @@ from pytest_pveha.terms.verdicts import END, GATE, UNCOUNTED
 
 UNCHECKED: Final = define(
     "site-not-checked",
-    "faults were planned before anybody had checked that the site was healthy",
+    "faults were planned before anybody had checked that the cluster was healthy",
     "Run again",
     "unknown",
     verdict="not proven",
 )
 UNCOMPARED: Final = define(
     "site-not-compared",
-    "we can't tell whether the site is as it was found, because it couldn't be read at the end of the run",
+    "we can't tell whether the cluster is as it was found, because it couldn't be read at the end of the run",
     "Run “pveha check”, and run again",
     "unknown",
 )
 
-_GATE_TITLE: Final = "The site is healthy before anything is broken"
-_END_TITLE: Final = "The site is as ready as before when the run ends"
+_GATE_TITLE: Final = "The cluster is healthy before anything is broken"
+_END_TITLE: Final = "The cluster is as ready as before when the run ends"
 
 
 def judge_gate(facts: RunFacts, levels: Levels) -> JudgedTest | None:
@@ -72,7 +72,7 @@ def _summary_of_pass(facts: RunFacts, applicable_count: int, *, has_undecided: b
     if has_undecided:
         summary = f"none of {count} checks failed"
     else:
-        summary = f"all {count} readiness checks found the site ready"
+        summary = f"all {count} readiness checks found the cluster ready"
     inapplicable_count = len(facts.gates) - applicable_count
     if inapplicable_count:
         summary += f"; {inapplicable_count} are about parts that it does not have"
@@ -83,8 +83,8 @@ def why_not_ready(gate: JudgedTest, facts: RunFacts) -> str:
     """Return the headline for a gate that didn't pass."""
     is_rejected = gate.verdict == "rejected"
     if facts.faults:  # the gate refused only the faults that concern some guests or nodes
-        return "part of the site is not ready" if is_rejected else "part of the site may not be ready"
-    return "the site is not ready" if is_rejected else "we can't tell whether the site is ready"
+        return "part of the cluster is not ready" if is_rejected else "part of the cluster may not be ready"
+    return "the cluster is not ready" if is_rejected else "we can't tell whether the cluster is ready"
 
 
 def guests_then_and_now(facts: RunFacts) -> tuple[Found | None, Found | None]:
@@ -127,4 +127,4 @@ def _unless_left_as_found(facts: RunFacts, warnings: Sequence[Finding]) -> list[
         return [UNCOMPARED()]
     warned_of = {warning.details for warning in warnings}
     differences = [row for row in facts.left.differences or () if row not in warned_of]
-    return [DIRTY(message=f"the site isn't as it was found: {some(differences)}")] if differences else []
+    return [DIRTY(message=f"the cluster isn't as it was found: {some(differences)}")] if differences else []

@@ -55,7 +55,7 @@ NO_CLAIM: Final = define(
     verdict="not proven",
 )
 ABSENT: Final = define(
-    "not-there", "{why}", "Nothing, if the site isn't meant to have it", "unknown", verdict="not proven"
+    "not-there", "{why}", "Nothing, if the cluster isn't meant to have it", "unknown", verdict="not proven"
 )
 
 

@@ -47,4 +47,4 @@ def _lacks(measure: str, package: str, module: str) -> str:
             f"the measure {measure!r} comes from the module {module!r}, which only pytest loads: install it as a "
             "package, as contributing/plugins.md describes"
         )
-    return f"the measure {measure!r} is unknown here: install the site's package that defines it"
+    return f"the measure {measure!r} is unknown here: install the package that defines it"

@@ -61,7 +61,7 @@ def _not_proven_code(name: str, headline: str, remedy: str) -> Code:
 
 
 NOT_OPENED: Final = _not_proven_code(
-    "run-not-opened", "the journal does not begin with the opening of a run, so it does not name its site", "Run again"
+    "run-not-opened", "the journal does not begin with the opening of a run, so it names no cluster", "Run again"
 )
 CUT_OFF: Final = _not_proven_code(
     "run-cut-off",

@@ -35,7 +35,7 @@ class Lease:
         except BlockingIOError:
             holder = os.read(descriptor, 100).decode(errors="replace").strip() or "unknown"
             os.close(descriptor)
-            raise SiteBusy(f"process {holder} is using this site; wait until it has ended, or end it") from None
+            raise SiteBusy(f"process {holder} is using this cluster; wait until it has ended, or end it") from None
         with contextlib.suppress(OSError):  # on a full disk the lock still holds, and only its holder isn't named
             os.ftruncate(descriptor, 0)
             os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)

@@ -22,7 +22,7 @@ from pytest_pveha.terms.levels import Levels
 
 NOT_AS_READY: Final = define(
     "not-as-ready",
-    "the site is no longer as ready as before the first fault",
+    "the cluster is no longer as ready as before the first fault",
     "Run “pveha run INVENTORY -m readiness”, and fix what it reports",
 )
 """Only for an answer without findings: each check has its own code."""

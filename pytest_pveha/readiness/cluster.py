@@ -119,7 +119,7 @@ def _cluster_is_named(observer: Observer) -> Answer:
     if in_cluster != in_inventory:
         extra = ", ".join(sorted(in_cluster - in_inventory)) or "none"
         lacking = ", ".join(sorted(in_inventory - in_cluster)) or "none"
-        return no(f"nodes only on the site: {extra}; only in the inventory: {lacking}")
+        return no(f"nodes only in the cluster: {extra}; only in the inventory: {lacking}")
     return yes(f"{view.membership.cluster}: {', '.join(sorted(in_cluster))}")
 
 

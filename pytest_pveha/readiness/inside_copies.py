@@ -73,4 +73,4 @@ def command_check(copy: RestoredCopy) -> Check:
         except CantTell as error:
             return cant_tell(error.last_seen)
 
-    return Check.of(COMMAND_FAILED, "Application restored", "The site's command succeeds in the copy", ask)
+    return Check.of(COMMAND_FAILED, "Application restored", "Your command succeeds in the copy", ask)

@@ -47,7 +47,7 @@ NO_RUNBOOK = define(
 )
 OVERDUE = define(
     "repeated",
-    "the site's acceptance is incomplete or out of date",
+    "the cluster's acceptance is incomplete or out of date",
     "Run `pveha acceptance`, which prints the commands that complete it",
     "warning",
 )

@@ -91,7 +91,7 @@ class CrashedRuns:
             elif _is_closed(lines):
                 continue
             elif site is None:
-                self._give_up(inventory, run, "its simulated site is gone, so nothing can be compared")
+                self._give_up(inventory, run, "its simulated cluster is gone, so nothing can be compared")
             elif holder := lease_holder(site.lease_on, site.clock, site.lease_folder):
                 self._tell(f"{run.folder} isn't sealed yet, because {holder} has the cluster. Heal again afterwards")
             else:

@@ -80,7 +80,7 @@ class ClusterHold:
         self._nodes_are_clean = not unhealed_runs
         if unhealed_runs:
             raise SiteDirty(
-                f"site {self._inventory.name}: its nodes remember run {', '.join(unhealed_runs)}, which left something "
+                f"{self._inventory.name}: its nodes remember run {', '.join(unhealed_runs)}, which left something "
                 f"unhealed, so nothing new may be broken. Type: "
                 f"pveha heal --inventory {shell_word(self._inventory.path)}"
             )

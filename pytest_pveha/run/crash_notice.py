@@ -27,11 +27,11 @@ def crash_notice(inventory: InventoryFile) -> str | None:
     holder = Lease(inventory.key).holder()
     if holder is not None:
         supervisor_notice = waited_for(holder, open_runs(inventory.key, os.environ))
-        return supervisor_notice and f"site {inventory.name}: {supervisor_notice}"
+        return supervisor_notice and f"{inventory.name}: {supervisor_notice}"
     if not unsealed:  # it was healed just now
         return None
     return (
-        f"site {inventory.name}: the run {unsealed[0]} was cut off before its seal, so its finished tests don't count "
+        f"{inventory.name}: the run {unsealed[0]} was cut off before its seal, so its finished tests don't count "
         f"yet. {type_heal(inventory)}"
     )
 
@@ -42,7 +42,7 @@ def unhealed_notice(inventory: InventoryFile) -> str | None:
     if not unhealed or Lease(inventory.key).holder() is not None:
         return None
     return (
-        f"site {inventory.name}: the run {unhealed[0]} was cut off, and may have left something broken. "
+        f"{inventory.name}: the run {unhealed[0]} was cut off, and may have left something broken. "
         f"{type_heal(inventory)}"
     )
 

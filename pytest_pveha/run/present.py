@@ -94,7 +94,7 @@ def read_site(inventory: InventoryFile, site: Site, *, asks_agents: bool = True)
     """
     members, observer = site.cluster.membership(), unrecorded_observer(site)
     if members.cluster != inventory.model.cluster.name:
-        return unseen(inventory, f"the site responds as cluster {members.cluster}")
+        return unseen(inventory, f"the nodes respond as cluster {members.cluster}")
     online = [node for node, is_online in members.online.items() if is_online]
     runs, unchecked = run_list.on_this_machine(inventory), []
     try:

@@ -45,7 +45,7 @@ class _SharedConnection:
                 self._stack.push(stack.pop_all())
         elif inventory.simulated:  # each visit brings its own inventory, which lacks the simulator's addresses
             if (embedded := attach(inventory)) is None:
-                raise SiteError("the simulated site has ended")
+                raise SiteError("the simulated cluster has ended")
             inventory = embedded.inventory
         connection = self._connection
         site = site_over(inventory, *connection.clients, connection.clock)
@@ -131,7 +131,7 @@ def _reachable(inventory: InventoryFile, stack: ExitStack, *, begin: bool) -> tu
     embedded = attach(inventory)
     if embedded is None:
         if not begin:
-            raise UsageError(f"{inventory.path}: this simulated site does not run; nobody is on it")
+            raise UsageError(f"{inventory.path}: this simulated cluster does not run; nobody is on it")
         embedded = start(inventory)
         stack.callback(embedded.stop)
     clock = embedded.clock()

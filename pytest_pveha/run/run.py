@@ -185,7 +185,7 @@ class Run:
         for folder in self._access.open_runs.list():
             if continued is None or folder != continued.folder:
                 raise SiteDirty(
-                    f"site {self.declared.name}: the run {folder} left something that is not healed, so nothing new "
+                    f"{self.declared.name}: the run {folder} left something that is not healed, so nothing new "
                     f"may be broken. Type: pveha heal --inventory {shell_word(self.declared.path)}"
                 )
 
@@ -227,7 +227,7 @@ class Run:
             self._states = SiteStates(self.declared, self.observer, self.register, first_snapshot(self.observer))
         if self.found.cluster != self.declared.model.cluster.name:
             raise UnsafeTarget(
-                f"the site answers for cluster {self.found.cluster!r}, the inventory is for "
+                f"the API answers for cluster {self.found.cluster!r}, the inventory is for "
                 f"{self.declared.model.cluster.name!r}: wrong endpoint, or wrong inventory. Nothing was touched."
             )
         return self._shared_pass
@@ -241,7 +241,7 @@ class Run:
         try:
             self._cluster_lease.take()
         except SiteError as error:
-            self.tell("", f"warning: make sure that nobody tests this site during the update: {error}")
+            self.tell("", f"warning: make sure that nobody tests this cluster during the update: {error}")
 
     def _guard_direct_changes(self) -> None:
         """Require consent and an undo for the changes that a test makes through a handle instead of a fault."""
@@ -682,7 +682,7 @@ class Run:
         Raises:
             Unrecorded: the journal ends early. The site was left all the same.
         """
-        with self.observer.tolerating("the site wasn't compared at the end", PvehaError), self.clock.shielded():
+        with self.observer.tolerating("the cluster wasn't compared at the end", PvehaError), self.clock.shielded():
             self._restore_and_compare(exit_reason)
         self._stop_listening()
         try:
@@ -741,7 +741,7 @@ class Run:
         heals = 0
         while comparison.unhealed and not self.dirty and not self._open_changes:
             with self.observer.deferring_journal_errors(), self._dirty_unless_healed():
-                with self.observer.tolerating("the nodes may not know that the site must be healed", SiteError):
+                with self.observer.tolerating("the nodes may not know that the cluster must be healed", SiteError):
                     self.register.keep()
                 if heals == FINAL_HEALS:
                     raise HealFailed(

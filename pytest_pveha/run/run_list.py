@@ -77,7 +77,7 @@ def _folder(site: Site) -> str:
 
 def _on_any_node(site: Site, act: Callable[[Node], T]) -> T:
     """Return the result of ``act`` on the first node where it works. Raises the last SiteError if none does."""
-    trouble = SiteError("the site has no nodes")
+    trouble = SiteError("the cluster has no nodes")
     for node in site.lease_on:
         try:
             return act(node)

@@ -85,7 +85,7 @@ class Watching:
             update.begins("" if command is None else command.program)
             self._follow(update)
             update.ended(None if command is None else command.wait())
-            self._say(f"watching until the site is at rest, at most {limit(objectives.settle)}; Ctrl-C ends that")
+            self._say(f"watching until the cluster is at rest, at most {limit(objectives.settle)}; Ctrl-C ends that")
             has_settled = self._unless_interrupted(update.settle)
             with run.clock.shielded():
                 update.conclude(waited=has_settled)

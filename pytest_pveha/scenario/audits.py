@@ -53,7 +53,7 @@ def _has_canaries(test: FinishedScene) -> bool:
 
 
 # These two wait for the site to settle, so they come before the audits that look only once.
-@invariant("ready", "The site is as ready as before the first fault", NOT_AS_READY, rank=-2, only_if=_has_baseline)
+@invariant("ready", "The cluster is as ready as before the first fault", NOT_AS_READY, rank=-2, only_if=_has_baseline)
 def _ready(test: FinishedScene) -> Answer:
     return test.baseline.checks.after_test()
 

@@ -34,14 +34,14 @@ from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.tasks import MIGRATIONS, START_ALL, STOP_ALL
 from pytest_pveha.terms.updates import RESET, UNKNOWN
 
-TITLE: Final = "The guests stay within their objectives during the update, and the site is whole again afterwards."
+TITLE: Final = "The guests stay within their objectives during the update, and the cluster is whole again afterwards."
 
 EVERY: Final = 2.0
 """Seconds between two looks at the cluster."""
 QUIET: Final = 30
 """Seconds for which the site must be at rest before the watch ends. `reboot` returns before its node goes down."""
 
-_AS_READY: Final = "The site is as ready as before the update"
+_AS_READY: Final = "The cluster is as ready as before the update"
 _AT_REST: Final = ("started", "stopped", "disabled", "ignored")
 _GOING: Final = ("restart", "shutdown")
 """The modes of an LRM that ends, alone or with its node (pve-ha-manager 5.2, LRM.pm, shutdown_request)."""
@@ -144,7 +144,7 @@ class Update:
     def settle(self) -> None:
         """Wait until the site is at rest, for at most ``objectives.settle``."""
         with suppress(NotMet, CantTell):  # ``conclude`` says what is missing
-            resting = Condition("the site is at rest", self._at_rest, closely=True)
+            resting = Condition("the cluster is at rest", self._at_rest, closely=True)
             wait_until(resting, self._objectives.settle + QUIET, self._observer, every=EVERY)
 
     def conclude(self, *, waited: bool) -> None:
@@ -155,8 +155,8 @@ class Update:
         """
         whole = ask(self._whole, self._observer)
         if not waited and whole.verdict == "no":
-            whole = cant_tell(f"the watch ended before the site was at rest: {whole.saw}")
-        self._audit("whole", "The site is whole again", NODE_MISSING, whole)
+            whole = cant_tell(f"the watch ended before the cluster was at rest: {whole.saw}")
+        self._audit("whole", "The cluster is whole again", NODE_MISSING, whole)
         self._audit("running", "Each guest runs that ran before", GUEST_STOPPED, ask(self._still_run, self._observer))
         if found := list(warnings_of(self._site.versions())):
             self._audit("releases", "The nodes' releases fit", HALF_UPGRADED, wrong(*found))

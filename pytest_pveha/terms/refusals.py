@@ -137,7 +137,7 @@ INVENTORY_INCOMPLETE: Final = _reason(
 )
 INVENTORY_DIFFERS: Final = _reason(
     "inventory-differs",
-    "the inventory describes a network differently than the site has it",
+    "the inventory describes a network differently than the cluster has it",
     "Compare `networks` and `switches` in the inventory with `ip address` on the nodes, and correct the inventory",
 )
 POWER_CONTROL_UNUSABLE: Final = _reason(
@@ -253,7 +253,7 @@ NO_UNDO: Final = _reason(
 )
 NO_SUPERVISOR: Final = _reason(
     "supervisor-ended",
-    "the process that heals the site after a killed run isn't running",
+    "the process that heals the cluster after a killed run isn't running",
     "Read its log, check this machine's memory, and run again",
 )
 CUTS_US_OFF: Final = _reason(
@@ -273,7 +273,7 @@ TOO_LATE: Final = _reason(
 )
 TOKEN_EXPIRES: Final = _reason(
     "token-expires",
-    "the API token may expire before the site is healed",
+    "the API token may expire before the cluster is healed",
     "Extend the token or its user with `pveum`, or let the consent end earlier",
 )
 CONTINUE: Final = "Continue with the tests that are left"

@@ -80,7 +80,7 @@ def test_the_plan(small: SmallSite) -> None:
     said = planned()
     assert said.code == 0, said.out
     for line in (
-        "site small (real), cluster lab: pve1, pve2, pve3", "link-loss, on pve1",
+        "cluster lab (real), site small: pve1, pve2, pve3", "link-loss, on pve1",
         "power-cut-by-peer, on pve1 (other-1)", "vm:101 (not in",
         "not applicable: suites/nodes/test_power_loss.py", "it needs a Proxmox API",
         "GRANTED now: all 2; nothing was touched",

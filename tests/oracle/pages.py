@@ -163,7 +163,7 @@ def _run_and_record(run: Path, folder: Path, *, healthy: bool) -> Iterator[Viola
         return
     for test, result in (report.results or {}).items():
         in_record = (record.results or {}).get(test)
-        if in_record is not None and (result == "proven") != (in_record == "passed"):
+        if in_record is not None and (result == "passed") != (in_record == "passed"):
             yield _differ(f"{test} is {result} in the run, and {in_record} in its record.")
     if report.title == "Accepted" and set(states.values()) == {"proven"}:
         yield from _compare(report, record, "title", "answer")

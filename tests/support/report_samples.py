@@ -152,9 +152,9 @@ def run(*, rejected: bool = False, simulated: bool = True) -> tuple[dict[str, An
     """verdict.json, timelines and environment.json of one run."""
     gate = {
         "id": "gate",
-        "title": "The site is healthy before anything is broken",
+        "title": "The cluster is healthy before anything is broken",
         "verdict": "accepted",
-        "reason": "all 2 readiness checks found the site ready",
+        "reason": "all 2 readiness checks found the cluster ready",
         "findings": [],
         "claims": [],
         "phases": [],

@@ -120,7 +120,7 @@ def remarks(site: Path, inputs: RecordInputs, uncounted: list[UncountedRun]) -> 
     if incidents := sorted({f"{INCIDENTS}/{folder.name}" for folder in analyses_in(site)} - read):
         yield f"NOT COUNTED, because the record doesn't rest on these analyses: {listed(incidents)}"
     if unhealed := [run.folder for run in inputs.runs if run.healed and not was_healed(site / run.folder)]:
-        yield f"NOT CHECKED, because their heals are not here: that the site was repaired after {listed(unhealed)}"
+        yield f"NOT CHECKED, because their heals are not here: that the cluster was repaired after {listed(unhealed)}"
 
 
 def about_exceptions(site: Path, inputs: RecordInputs, own_name: str) -> Iterator[str]:

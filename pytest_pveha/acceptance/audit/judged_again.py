@@ -98,7 +98,7 @@ def archive_of(site: Path, inputs: RecordInputs, entries: Mapping[str, HistoryEn
     runs, killed = [], {}
     for entry in without_former_guests([*entries.values(), *(_killed(site / name) for name in inputs.killed)], {}):
         if (entry.site, entry.cluster, entry.simulated) != (declared.site, declared.cluster, declared.simulated):
-            raise EvidenceError(f"{entry.folder} is a run of another site than the record's")
+            raise EvidenceError(f"{entry.folder} is a run of another cluster than the record's")
         run = read_run(site, entry)
         if entry.sealed:  # a heal or a signature that came after the record doesn't change it
             then = as_read[entry.folder]

@@ -120,7 +120,7 @@ def _compare(folder: Path, site: Path, inputs: RecordInputs, result: Recomputati
     about_exceptions = inputs_check.about_exceptions(site, inputs, folder.resolve().name)
     for remark in (*inputs_check.remarks(site, inputs, uncounted), *about_exceptions):
         result.says("archive", remark)
-    result.says("inputs", "the inventory's facts, the look at the site, the exceptions and the date are the signer's")
+    result.says("inputs", "the inventory's facts, the cluster's state, the exceptions and the date are the signer's")
     for row in record.relaxed:
         if row.run is None:
             result.says("inputs", f"{row.objective} was relaxed after the last run, from {row.old} to {row.new}")

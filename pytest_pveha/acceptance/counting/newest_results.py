@@ -89,7 +89,7 @@ class NewestResults(SiteAsSeen):
         history = self._history
         tests = SiteResults(selected=history.selected)
         tests.earlier = dict.fromkeys(history.met_rebalancing, "Ceph only rebalanced, which is no defect")
-        tests.earlier |= dict.fromkeys(history.healed, "the site was healed")
+        tests.earlier |= dict.fromkeys(history.healed, "the cluster was healed")
         tests.earlier |= dict.fromkeys(self._corrected(), "its measurements meet the present objectives")
         for name in sorted({*history.results, *history.excused, *history.absent}):
             results = history.results.get(name, [])

@@ -60,7 +60,7 @@ def declared(inventory: InventoryFile, site: Site, tested: float) -> Iterator[As
     """
     if not site.cluster.proxmox:
         raise UsageError(
-            f"{inventory.path}: this site has no Proxmox VE; type: pveha run {shell_word(inventory.path)} -m readiness"
+            f"{inventory.path}: the nodes have no Proxmox VE; type: pveha run {shell_word(inventory.path)} -m readiness"
         )
     answers_for = site.cluster.membership().cluster
     if answers_for != inventory.model.cluster.name:

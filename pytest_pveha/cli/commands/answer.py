@@ -37,7 +37,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "--inventory",
         metavar="FILE",
         type=Path,
-        help="list the questions of another machine's run, which the nodes of this site remember",
+        help="list the questions of another machine's run, which the nodes of this cluster remember",
     )
     parser.set_defaults(run=run)
 

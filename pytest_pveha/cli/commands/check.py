@@ -53,7 +53,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         action="store_true",
         help="check only the inventory: no other file is opened, no secret is resolved, no host is contacted",
     )
-    parser.add_argument("-v", "--verbose", action="store_true", help="print every answer, and warnings with remedies")
+    parser.add_argument("-v", "--verbose", action="store_true", help="print every check, and warnings with remedies")
     parser.set_defaults(run=run)
 
 
@@ -83,7 +83,7 @@ def run(options: argparse.Namespace) -> int:
         command = f"pveha run {shell_word(options.inventory)} -m readiness"
         prose(f"A destructive run asks these checks. For a report of all: {command}")
     else:
-        prose("Add -v to see every answer, and what to do about each warning.")
+        prose("Add -v to see every check, and what to do about each warning.")
     return _conclude(answers)
 
 
@@ -177,7 +177,8 @@ def _describe(screen: Screen, site: InventoryFile, path: Path) -> None:
 
     model = site.model
     kind = "SIMULATED: no real system is touched" if site.simulated else "real"
-    screen.row("site", f"{site.name} ({kind}), cluster {model.cluster.name}")
+    other_name = "" if site.name == model.cluster.name else f", site {site.name}"
+    screen.row("cluster", f"{model.cluster.name} ({kind}){other_name}")
     if screen.verbose:
         screen.row("inventory", f"{path}: valid, sha256 {site.sha256}")
         screen.row("nodes", ", ".join(model.nodes))
@@ -197,7 +198,7 @@ WORDS = {"yes": "OK", "no": "NO", "cant_tell": "CAN'T TELL", "not_there": "NOT P
 
 
 def _word(answer: PreflightAnswer) -> str:
-    """``UNKNOWN`` is a question without an answer that refuses no test."""
+    """``UNKNOWN`` is a check without an answer that refuses no test."""
     if not answer.warns:
         return WORDS[answer.verdict]
     return "UNKNOWN" if answer.verdict == "cant_tell" else "WARNING"
@@ -238,7 +239,7 @@ def _conclude(all_answers: list[PreflightAnswer]) -> int:
         prose(f"NOT READY: {len(causes)} of {count} answers are NO; {consequence}")
         return NOT_READY
     if unknown:
-        prose(f"CAN'T TELL: {len(unknown)} of {count} questions have no answer; {consequence}")
+        prose(f"CAN'T TELL: {len(unknown)} of {count} checks have no answer; {consequence}")
         return CANT_TELL
     prose(_ready_line(all_answers))
     return READY
@@ -248,13 +249,13 @@ def _ready_line(all_answers: list[PreflightAnswer]) -> str:
     """Return the last line for a site that is ready, with the number of answers of each kind."""
     words = Counter(map(_word, all_answers))
     not_applicable, warned, unanswered = words[WORDS["not_there"]], words["WARNING"], words["UNKNOWN"]
-    parts = [f"READY: {'' if unanswered else 'all '}{words[WORDS['yes']]} answers are OK"]
+    parts = [f"READY: {'' if unanswered else 'all '}{words[WORDS['yes']]} checks are OK"]
     if not_applicable:
-        parts.append(f"{not_applicable} questions are about parts that the cluster doesn't have")
+        parts.append(f"{not_applicable} checks are about parts that the cluster doesn't have")
     if warned:
         parts.append(counted(warned, "warning"))
     if unanswered:
-        parts.append(f"{counted(unanswered, 'question has', 'questions have')} no answer, which refuses no test")
+        parts.append(f"{counted(unanswered, 'check has', 'checks have')} no answer, which refuses no test")
     return "; ".join(parts)
 
 

@@ -21,14 +21,14 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "compare",
         help="compare two runs, or pin the one to compare with",
         description=(
-            "Compares the phases and measures of two runs, and says what changed on the site between them. The "
+            "Compares the phases and measures of two runs, and says what changed on the cluster between them. The "
             "accepted runs before OLD show which differences are usual. Exit code 1: something became worse."
         ),
     )
     parser.add_argument("old", metavar="OLD", type=Path, help="a run folder")
     parser.add_argument("new", metavar="NEW", type=Path, nargs="?", help="a later run folder")
     pins = parser.add_mutually_exclusive_group()
-    pins.add_argument("--pin", action="store_true", help="compare all later runs of the site with OLD")
+    pins.add_argument("--pin", action="store_true", help="compare all later runs of the cluster with OLD")
     pins.add_argument("--unpin", action="store_true", help="compare them with the last accepted run again")
     parser.set_defaults(run=run)
 

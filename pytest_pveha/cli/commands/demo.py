@@ -39,7 +39,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         ),
     )
     parser.add_argument("--quick", action="store_true", help="only the six classic tests on one node; no inventory")
-    parser.add_argument("--night", action="store_true", help="run all suites on a larger site, in a few minutes")
+    parser.add_argument("--night", action="store_true", help="run all suites on a larger cluster, in a few minutes")
     parser.add_argument("-k", metavar="WORDS", help="only the night's tests with these words in their names; no record")
     parser.set_defaults(run=run)
 
@@ -49,8 +49,8 @@ def run(options: argparse.Namespace) -> int:
     is_night = bool(options.night or options.k)
     if options.quick and is_night:
         raise UsageError("--quick chooses its own tests; leave it out if you use --night or -k")
-    say("The site is simulated: nothing real is touched, or proven. A THROW-AWAY key")
-    say("signs the evidence, so its seal reveals changes, but nobody vouches for it.")
+    say("The cluster is simulated: nothing real is touched, or proven. A THROW-AWAY key")
+    say("signs the evidence, so you can detect changes, but nobody vouches for it.")
     try:
         REPORTS.mkdir(exist_ok=True)
     except OSError as error:

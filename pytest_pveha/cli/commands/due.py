@@ -22,8 +22,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "due",
         help="list what must be tested again, when and why",
-        description="Lists for each site what its acceptance lacks, and when its proofs expire, by the same rules as "
-        "`pveha acceptance`. Connects to nothing, so it knows the site as the last run, record or job found it. "
+        description="Lists what each cluster's acceptance lacks, and when its proofs expire, by the same rules as "
+        "`pveha acceptance`. Connects to nothing, so it knows the cluster as the last run, record or job found it. "
         "Exit code 0: nothing is due; 1: something is; 4: an inventory can't be used.",
     )
     add_sites(parser)

@@ -65,7 +65,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "--bmc-password-file", metavar="FILE", type=Path, help=f"the password; default: the variable {BMC}"
     )
     parser.add_argument(
-        "--forwards", metavar="FILE", type=Path, help="how ports of a site behind a forwarder are reached"
+        "--forwards", metavar="FILE", type=Path, help="how ports of a cluster behind a forwarder are reached"
     )
     parser.add_argument("--no-questions", action="store_true", help="ask nothing, and mark what is missing")
     parser.add_argument("--list-guests", action="store_true", help="also list each HA guest, with guessed probes")

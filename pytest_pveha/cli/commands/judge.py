@@ -25,7 +25,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "judge",
         help="judge a run again, from its journal alone",
         description="Judges a run again from its journal.jsonl alone and compares with its verdict.json, byte for "
-        "byte. Exit code 0: the same; 1: different; 6: the run used a site's own measure that isn't installed here. "
+        "byte. Exit code 0: the same; 1: different; 6: the run used a measure of your own that isn't installed here. "
         "If verdict.json or report.html is missing or empty in a folder without a seal, as after a full disk, it is "
         "written. "
         "The verdict itself doesn't change the exit code.",
@@ -153,7 +153,7 @@ def judged(folder: Path) -> Verdict:
         return judge(read_as_sealed(folder))
     except EvidenceError as error:
         raise EvidenceError(
-            f"{error}. This journal can't be judged. If the run was killed and is on a site's register, "
+            f"{error}. This journal can't be judged. If the run was killed and is on a cluster's register, "
             "`pveha heal` repairs the journal's end; otherwise restore the folder from a copy"
         ) from None
 

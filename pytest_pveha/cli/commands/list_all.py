@@ -13,7 +13,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         help="show all tests and checks, with duration and risk",
         description=(
             "Shows the tests of the suites, those that risk least first, and the readiness checks. It connects to "
-            "nothing. A duration is for one target; `pveha plan` adds them up for your site."
+            "nothing. A duration is for one target; `pveha plan` adds them up for your cluster."
         ),
     )
     parser.add_argument("--codes", action="store_true", help="show the codes of findings and their levels instead")

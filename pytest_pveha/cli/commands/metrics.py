@@ -14,8 +14,8 @@ UNUSABLE = 4
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "metrics",
-        help="write the state of all sites for Prometheus",
-        description="Writes verdict, last proof, recovery times, coverage and due date of each site into a file for "
+        help="write the state of all clusters for Prometheus",
+        description="Writes verdict, last proof, recovery times, coverage and due date of each cluster into a file for "
         "the textfile collector of Prometheus' node exporter. Reads run folders and connects to nothing. Needs "
         "the extra 'metrics' (prometheus-client). Exit code 4: an inventory or the file can't be used.",
     )

@@ -42,8 +42,8 @@ class ReadinessResult:
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "readiness",
-        help="run the readiness tests of many sites at the same time",
-        description="Runs pytest -m readiness on each site, several at the same time, and prints a line as each ends. "
+        help="run the readiness tests of many clusters at the same time",
+        description="Runs pytest -m readiness on each cluster, several at once, and prints a line as each ends. "
         "The tests only read. Exit code: the worst of the runs', 7, pytest's own errors, 1 or 6; 0: all were accepted; "
         "4: an inventory can't be used.",
     )
@@ -53,7 +53,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         metavar="N",
         type=int,
         default=os.cpu_count() or 1,
-        help="how many sites at a time; default: one per CPU",
+        help="how many clusters at a time; default: one per CPU",
     )
     parser.set_defaults(run=run)
 
@@ -61,7 +61,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 def run(options: argparse.Namespace) -> int:
     """Run all readiness tests; return the worst exit code."""
     if options.jobs < 1:
-        raise UsageError(f"--jobs {options.jobs}: at least one site must be tested at a time")
+        raise UsageError(f"--jobs {options.jobs}: at least one cluster must be tested at a time")
     sites, all_loaded = load_sites(options.sites)
     codes = [] if all_loaded else [UNUSABLE]
     verdicts: Counter[str] = Counter()
@@ -71,7 +71,7 @@ def run(options: argparse.Namespace) -> int:
             verdicts[ended.verdict or f"exit code {ended.code}"] += 1
             row((ended.verdict or "NO VERDICT").partition(" (")[0].upper(), _line(ended))
     counted = ", ".join(f"{number} {verdict}" for verdict, number in verdicts.most_common())
-    say(f"{len(sites)} site{'' if len(sites) == 1 else 's'}: {counted or 'no inventory could be used'}")
+    say(f"{len(sites)} cluster{'' if len(sites) == 1 else 's'}: {counted or 'no inventory could be used'}")
     return exit_code(codes)
 
 

@@ -14,7 +14,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "runbook",
         help="draft what the people on call do after a failure",
         description=(
-            "Reads the site, and writes a runbook in Markdown with its names and measured times, and with marked gaps "
+            "Reads the cluster, and writes a Markdown runbook with its names and measured times, and with marked gaps "
             "for people and decisions. It never overwrites an edited file."
         ),
     )

@@ -33,13 +33,13 @@ STOP_TIMEOUT = 30.0
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "sim",
-        help="run a simulated site to look around in; list planted defects",
-        description="Starts the simulated site of an inventory and prints how to reach it with curl, ssh and "
+        help="run a simulated cluster to look around in; list planted defects",
+        description="Starts the simulated cluster of an inventory and prints how to reach it with curl, ssh and "
         "ipmitool. It stays in the foreground; Ctrl-C or SIGTERM ends it. `pveha sim defects` lists the planted "
         "defects instead, one line each: name, the test that catches it, the verdict it gives, what it is. "
         "`pveha sim hooks` lists what a defect of your own can use.",
     )
-    parser.add_argument("what", metavar="INVENTORY", help="a simulated site's inventory, or the word: defects, hooks")
+    parser.add_argument("what", metavar="INVENTORY", help="a simulated cluster's inventory, or: defects, hooks")
     parser.add_argument(
         "--speed", metavar="N", type=_speed, help="times real time, above 0 to 1000; default: simulator.speed, or 1"
     )
@@ -116,7 +116,7 @@ def _site(path: Path, speed: float | None) -> int:
     inventory = load(path)
     simulator = inventory.model.simulator
     if simulator is None:
-        raise UsageError(f"{path}: has no simulator block, so it describes a real site; nothing was started")
+        raise UsageError(f"{path}: has no simulator block, so it describes a real cluster; nothing was started")
     # held only while starting: afterwards runs, checks and heal may use the site
     lease = Lease(inventory.key)
     lease.take()
@@ -124,7 +124,7 @@ def _site(path: Path, speed: float | None) -> int:
         running = attach(inventory)
         if running is not None:
             raise UsageError(
-                f"{path}: its site is running already (process {running.pid}, in {running.runtime}); "
+                f"{path}: its cluster is running already (process {running.pid}, in {running.runtime}); "
                 f"use that one, or end it with: kill {running.pid}"
             )
         with _waking() as wake:
@@ -138,10 +138,10 @@ def _site(path: Path, speed: float | None) -> int:
     finally:
         lease.give_back()
     if site_ended_first and site.trouble:
-        raise SiteError(f"the simulated site ended, because a planted defect failed: {site.trouble}")
+        raise SiteError(f"the simulated cluster ended, because a planted defect failed: {site.trouble}")
     if site_ended_first:
-        raise SiteError(f"the simulated site ended by itself; its log: {site.runtime / 'site.log'}")
-    complain("the simulated site has ended")
+        raise SiteError(f"the simulated cluster ended by itself; its log: {site.runtime / 'site.log'}")
+    complain("the simulated cluster has ended")
     return 0
 
 
@@ -199,8 +199,8 @@ def _tell(site: Embedded, inventory: InventoryFile, speed: float) -> None:
     hosts = [f"[{node.address}]:{node.ssh.port} {node.ssh.host_key}\n" for node in site.inventory.model.nodes.values()]
     known.write_text("".join(hosts), encoding="utf-8")
     authorization = shlex.quote(f"Authorization: PVEAPIToken={api.token_id}=")
-    say(f"SIMULATED site {inventory.name}, at {speed:g} times real time; process {site.pid}")
-    say(f"credentials, for this site only: {site.runtime}")
+    say(f"SIMULATED cluster {inventory.name}, at {speed:g} times real time; process {site.pid}")
+    say(f"credentials, for this cluster only: {site.runtime}")
     say("Ctrl-C ends it.")
     for endpoint, (name, node) in zip(api.endpoints, site.inventory.model.nodes.items(), strict=True):
         say()

@@ -19,14 +19,14 @@ if TYPE_CHECKING:
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "simulate",
-        help="make a simulated copy of a described site",
+        help="make a simulated copy of a described cluster",
         description=(
-            "Writes the inventory of a simulated site with the names, nodes, guests, storages, links, bonds and HA "
+            "Writes the inventory of a simulated cluster with the names, nodes, guests, storages, links, bonds and HA "
             "rules of a real one, as `pveha init` found them. It connects to nothing and overwrites no file. With "
             "--start it also runs the copy in the foreground, as `pveha sim` does."
         ),
     )
-    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the real site's inventory")
+    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the real cluster's inventory")
     parser.add_argument(
         "--output", metavar="FILE", type=Path, help="the copy; default: INVENTORY's name, .rehearsal.yml"
     )
@@ -46,11 +46,11 @@ def run(options: argparse.Namespace) -> int:
     site = load(inventory)
     if site.simulated or not site.model.cluster.proxmox:
         kind = "simulated already" if site.simulated else "without Proxmox VE, which the simulator always plays"
-        raise UsageError(f"{inventory}: the site is {kind}, so there is nothing to copy")
+        raise UsageError(f"{inventory}: the cluster is {kind}, so there is nothing to copy")
     record = recorded(inventory)  # what `pveha init` found on the site
     if record is None:
         say(f"{record_of(inventory)} is missing, so HA's rules, storages and guests without HA aren't known")
-        say(f"`pveha init --update --write {shell_word(inventory)}` reads them from the site")
+        say(f"`pveha init --update --write {shell_word(inventory)}` reads them from the cluster")
     copy = rehearsal(by_id(data_of(inventory)), record["simulator"] if record else None)
     output: Path = options.output or inventory.with_name(f"{inventory.stem}.rehearsal.yml")
     key = site.model.evidence.signing_key

@@ -47,9 +47,9 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "soak",
         help="run again and again until the time is up",
         description=(
-            "Runs pytest on the site again and again, and summarizes the runs at the end. Time is the site's own: a "
+            "Runs pytest on the cluster again and again, and summarizes the runs. Time is the cluster's own: a "
             "simulated one plays hours in seconds. If a run as long as the longest so far wouldn't end in time, no "
-            "other begins. It ends early if a site is dirty, or a run fails to start. Exit code: the worst of the "
+            "other begins. It ends early if a cluster is dirty, or a run fails to start. Exit code: the worst of the "
             "runs', 7, 1 or 6; 0: all were accepted; else pytest's."
         ),
     )
@@ -164,7 +164,7 @@ def summary_lines(total: dict[str, Any]) -> list[str]:
 
     runs = Counter(run["verdict"] or f"exit code {run['code']}" for run in total["runs"])
     many = len(total["runs"])
-    lines = [f"{many} run{'s' if many > 1 else ''} in {length(total['seconds'])} of the site's time: {_counted(runs)}"]
+    lines = [f"{many} run{'s' if many > 1 else ''} in {length(total['seconds'])} of cluster time: {_counted(runs)}"]
     bad = [test for test in total["tests"] if test["first"] is not None]
     for test in bad:
         lines.append(f"  {_counted(test['verdicts'])}: {test['title'] or test['id']}")

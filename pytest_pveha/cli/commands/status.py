@@ -19,9 +19,9 @@ UNUSABLE = 4
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "status",
-        help="show all sites: acceptance, last test, next test, trend",
-        description="Shows each site's acceptance, last test, next due date and trend, from its run folders. "
-        "Connects to nothing. Without SITE, it shows all sites in the folder of reports as their last runs left "
+        help="show all clusters: acceptance, last test, next test, trend",
+        description="Shows each cluster's acceptance, last test, next due date and trend, from its run folders. "
+        "Connects to nothing. Without SITE, it shows all clusters in the folder of reports as their last runs left "
         "them. Exit code 0, whatever the verdicts are; 4: an inventory can't be used.",
     )
     add_sites(parser, optional=True)
@@ -69,7 +69,7 @@ def table(standings: list[SiteStatus], now: datetime) -> list[str]:
     """Return the table's lines. The last runs are signs, as in the reports: ✓ accepted, ✗ rejected."""
     if not standings:
         return []
-    rows = [("SITE", "ACCEPTANCE", "LAST TEST", "DUE", "TREND"), *(_row(site, now) for site in standings)]
+    rows = [("CLUSTER", "ACCEPTANCE", "LAST TEST", "DUE", "TREND"), *(_row(site, now) for site in standings)]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
 

@@ -128,7 +128,7 @@ def _hand_over(inventory: InventoryFile, continued: Path) -> None:
     from pytest_pveha.staging.healing.heal_all import heal_site
 
     if (holder := Lease(inventory.key).holder()) is not None:
-        raise SiteBusy(f"process {holder} is using this site; wait until it has ended")
+        raise SiteBusy(f"process {holder} is using this cluster; wait until it has ended")
     if continued.resolve() not in open_runs(inventory.key, os.environ).list() or can_be_taken_over(continued):
         return
     say(f"healing what the update in {continued} has left")

@@ -183,7 +183,7 @@ def lease_holder(nodes: Nodes, clock: Clock, folder: str = FOLDER) -> LeaseHolde
             return _read(node, clock, folder)
         except SiteError as error:
             trouble = error
-    raise trouble or SiteError("the site has no nodes")
+    raise trouble or SiteError("the cluster has no nodes")
 
 
 def seconds_left(holder: LeaseHolder, nodes: Nodes, clock: Clock) -> int:
@@ -194,7 +194,7 @@ def seconds_left(holder: LeaseHolder, nodes: Nodes, clock: Clock) -> int:
             return holder.until - _now(node, clock)
         except SiteError as error:
             trouble = error
-    raise trouble or SiteError("the site has no nodes")
+    raise trouble or SiteError("the cluster has no nodes")
 
 
 def break_lease(nodes: Nodes, clock: Clock, folder: str = FOLDER) -> None:
@@ -207,7 +207,7 @@ def break_lease(nodes: Nodes, clock: Clock, folder: str = FOLDER) -> None:
             trouble = error
             continue
         return
-    raise trouble or SiteError("the site has no nodes")
+    raise trouble or SiteError("the cluster has no nodes")
 
 
 def _now(node: Node, clock: Clock) -> int:

@@ -30,12 +30,12 @@ SIDE_RANK = 1
 LOST = 60_000
 """Real milliseconds after which a connection that should have been answered at once counts as lost."""
 
-_ENDED = "the simulated site has ended; start the run again"
+_ENDED = "the simulated cluster has ended; start the run again"
 
 
 def _no_answer(address: Path, error: OSError) -> Unreachable:
     return Unreachable(
-        f"the simulated site at {address} does not answer ({error.strerror}); "
+        f"the simulated cluster at {address} does not answer ({error.strerror}); "
         f"look for the reason in {address.with_name('site.log')}, and run the command again"
     )
 
@@ -89,7 +89,7 @@ class _Participant:
     def await_grant(self) -> None:
         message = self.receive()
         if message["re"] == "taken":
-            raise SiteBusy(f"another run (process {message['pid']}) is on this simulated site; wait for it, or end it")
+            raise SiteBusy(f"another run (process {message['pid']}) is on this simulated cluster; wait, or end it")
         self.now = message["now"]
         self.silence = message if "ports" in message else None
 

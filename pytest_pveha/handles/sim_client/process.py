@@ -105,7 +105,7 @@ class ProcessHost:
             raise UsageError(f"{inventory.path}: simulator: {first_line.removeprefix('refused ')}")
         if first_line != "ready":
             tail = (runtime / "site.log").read_text(errors="replace").strip().splitlines()[-1:] or ["it said nothing"]
-            raise SiteError(f"the simulated site did not start: {tail[0]} (log: {runtime / 'site.log'})")
+            raise SiteError(f"the simulated cluster did not start: {tail[0]} (log: {runtime / 'site.log'})")
 
     def clock(self, site: Embedded, name: str) -> SiteClock:
         return SiteClock(site.runtime / "baton", site.epoch_utc, name=name)
@@ -231,7 +231,7 @@ def _completed(inventory: InventoryFile, runtime: Path, described: dict[str, Any
     if inventory.model.alerts is not None:
         if not described.get("alertmanager"):
             raise UsageError(
-                f"{inventory.path}: alerts: the simulated site was started without it; stop the site first"
+                f"{inventory.path}: alerts: the simulated cluster was started without it; stop the cluster first"
             )
         extra["alerts"] = {"alertmanager": {"url": f"http://{loopback}:{described['alertmanager']}"}}
     supplied = inventory.supplied(extra)

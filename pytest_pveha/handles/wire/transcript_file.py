@@ -15,7 +15,7 @@ from pytest_pveha.terms.sealed import sealed_around
 
 _VARIABLE = "PVEHA_TRANSCRIPT"
 _TITLE = "# Transcript of pytest-pveha"
-_REVEALS = "It reveals names, addresses, configuration and log lines of your site, so read it before you share it."
+_REVEALS = "It reveals names, addresses, configuration and log lines of your cluster, so read it before you share it."
 
 _last_replies: dict[tuple[str, str], int] = {}
 """The hash of the last reply, by target and request."""
@@ -39,7 +39,7 @@ def writing(file: Path, command: str) -> Iterator[None]:
     _last_replies.clear()
     append(
         f"{_TITLE} {command}\n# {_REVEALS}\n"
-        "# Secrets are shown as ***. Some reads fail on a healthy site too, such as a look for an optional file.\n"
+        "# Secrets are shown as ***. Some reads fail on a healthy cluster too, such as a look for an optional file.\n"
     )
     try:
         yield

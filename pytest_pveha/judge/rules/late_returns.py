@@ -36,9 +36,9 @@ def late_returns(test: TestFacts) -> Iterator[Breach]:
             least = seconds_down(min(missing_until, last_look) - could_return_at)
             most = seconds_up(back_by - could_return_at)
             if least > settle:
-                yield Breach(node, 1, f"it was missing for at least {least:.0f} s, and the site may take {settle:g} s")
+                yield Breach(node, 1, f"it was missing for at least {least:.0f} s, and {settle:g} s are allowed")
             elif most > settle:
-                doubts.append(f"when {node} was back was not seen, and the site may take {settle:g} s")
+                doubts.append(f"when {node} was back was not seen, and {settle:g} s are allowed")
     if doubts:
         raise Inconclusive(doubts[0])
 

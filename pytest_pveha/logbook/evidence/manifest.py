@@ -197,7 +197,7 @@ def says_simulated(run_dir: Path) -> bool:
         if isinstance(value, bool):
             return value
     raise EvidenceError(
-        f"{run_dir}: neither verdict.json nor journal.jsonl says whether the site was simulated; is this a run folder?"
+        f"{run_dir}: neither verdict.json nor journal.jsonl says whether it was simulated; is this a run folder?"
     )
 
 

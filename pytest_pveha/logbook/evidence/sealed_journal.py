@@ -32,7 +32,7 @@ class Extended:
     def __str__(self) -> str:
         return (
             f"the first {len(self.sealed)} lines of the journal are as sealed, and only they count; an earlier "
-            f"version of pytest-pveha appended {self.appended} more when it healed the site"
+            f"version of pytest-pveha appended {self.appended} more when it healed the cluster"
         )
 
 

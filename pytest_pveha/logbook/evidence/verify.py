@@ -137,7 +137,7 @@ def verify_run(
         timestamp, in_timestamp = timestamp_check.result()
     again = recompute(run_dir) if recompute and not in_verdict else Recomputation()
     findings = (*in_manifest, *seal.findings, *in_timestamp, *in_verdict, *in_marker, *in_approval, *again.findings)
-    lines = ["SIMULATED: this run was made against a simulated site, not a real cluster"] if simulated else []
+    lines = ["SIMULATED: this run was made against a simulated cluster, not a real one"] if simulated else []
     lines += [f"{_label(finding)}  {finding}" for finding in findings if finding.kind != "measure"]
     extended = extended_by_heal(run_dir)
     if not in_manifest:

@@ -96,7 +96,7 @@ def _configuration(scene: Scene) -> Answer:
 def _compared(scene: Scene, before: dict[str, str], now: dict[str, str], code: Code) -> list[Finding]:
     """Return a finding for each setting in ``now`` that differs from ``before``, or can no longer be read."""
     if not before:
-        return [code.unknown("the site's settings were not recorded when the run began")]
+        return [code.unknown("the cluster's settings were not recorded when the run began")]
     comparable = {key: before[key] for key in now if key in before}
     findings = []
     for change in settings.changes(comparable, now, scene.observer.requested):

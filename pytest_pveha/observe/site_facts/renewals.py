@@ -59,7 +59,7 @@ def require_lasting_token(inventory: InventoryFile, site: Site) -> None:
             raise refusal(
                 TOKEN_EXPIRES,
                 f"{_called(account)} expires on {expiry:%F at %H:%M} UTC, and a run may need it until "
-                f"{needed.astimezone(UTC):%F at %H:%M} UTC to heal the site",
+                f"{needed.astimezone(UTC):%F at %H:%M} UTC to heal the cluster",
             )
 
 

@@ -91,7 +91,7 @@ def outline(observer: Observer) -> Snapshot:
     site = observer.site
     view = observer.look()
     if view.membership is None or not view.whole:
-        raise SiteError(f"the site cannot be seen: {view.trouble}")
+        raise SiteError(f"the cluster cannot be seen: {view.trouble}")
     manager = view.manager or NOBODY
     guests = site.cluster.guests()
     nodes = {

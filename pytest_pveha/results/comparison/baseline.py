@@ -54,7 +54,7 @@ def _named(site: Path, entries: Sequence[HistoryEntry], wanted: str) -> HistoryE
         if name in (entry.folder, entry.past.run):
             return entry
     how = f"; to undo the pin, remove {site / _PIN}" if pinned(site) == wanted else f"; `ls {site}` lists the folders"
-    raise UsageError(f"baseline {wanted}: no run of this site with an unchanged folder has this name{how}")
+    raise UsageError(f"baseline {wanted}: no run of this cluster with an unchanged folder has this name{how}")
 
 
 def up_to(baseline: HistoryEntry, entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:

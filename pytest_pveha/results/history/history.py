@@ -173,5 +173,5 @@ def _another(entry: HistoryEntry, site: str, cluster: str, *, simulated: bool) -
         return "a run of another site, or of a cluster with another name"
     if entry.simulated is not simulated:
         this, other = ("simulated", "real") if simulated else ("real", "simulated")
-        return f"the run was on a {other} site, and this one is {this}"
+        return f"the run was on a {other} cluster, and this one is {this}"
     return ""

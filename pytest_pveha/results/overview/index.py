@@ -64,7 +64,7 @@ def page(standings: Sequence[SiteStatus], now: datetime, reports: Path | None = 
     """Return the page. Sites that need attention come first. With ``reports``, it links to their newest records."""
     rows = [_row(site, now, reports) for site in sorted(standings, key=lambda site: _urgency(site, now))]
     due = sum(site.overdue(now) for site in standings)
-    title = f"{counted(len(rows), 'site')}, {due or 'none'} overdue"
+    title = f"{counted(len(rows), 'cluster')}, {due or 'none'} overdue"
     if worse := sum(bool(standing.regression) for standing in standings):
         title += f", {worse} worse than before"
     written = words.moment(now.isoformat())

@@ -56,8 +56,14 @@ def badge(result: str) -> Badge:
     return next(known for known in _RESULTS if known.text == results.word(result))
 
 
+def for_a_test(result: str) -> Badge:
+    """Return that badge with the word for a test, which passes. Only guests, nodes and statements are proven."""
+    found = badge(result)
+    return replace(found, text=results.for_a_test(found.text))
+
+
 def of_test(test: JudgedTest) -> Badge:
-    return badge(results.word_of_test(test))
+    return for_a_test(results.word_of_test(test))
 
 
 def of_run(verdict: str, *, is_interim: bool = False) -> Badge:

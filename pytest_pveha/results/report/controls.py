@@ -13,7 +13,8 @@ from typing import Any, NamedTuple
 from pytest_pveha.judge.statements import is_named
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import Verdict
-from pytest_pveha.results.report.badges import badge, of_test
+from pytest_pveha.results.report.badges import badge, for_a_test
+from pytest_pveha.results.report.results import word_of_test
 from pytest_pveha.results.report.statements import statement
 
 
@@ -116,8 +117,9 @@ def _supports(control: Control, verdict: Verdict) -> Iterator[_Support]:
 
 def _counted(tests: Iterable[JudgedTest]) -> Counter[tuple[str, str]]:
     """Count the tests by title and result. Those that differ only in their node or guest are one."""
-    return Counter((test.heading, of_test(test).text) for test in tests)
+    return Counter((test.heading, word_of_test(test)) for test in tests)
 
 
 def _tests(tests: Iterable[JudgedTest]) -> list[dict[str, Any]]:
-    return [{"title": title, "badge": badge(word), "times": times} for (title, word), times in _counted(tests).items()]
+    counts = _counted(tests).items()
+    return [{"title": title, "badge": for_a_test(word), "times": times} for (title, word), times in counts]

@@ -65,7 +65,7 @@ def _gaps_of_selection(verdict: Verdict, unselected: Counter[tuple[str, str]]) -
         yield f"{counted(count, 'test')} {why}", remedy
     reset = left_out.RESET_NOT_GRANTED
     if any(reset.name in statement.left_out for statement in verdict.requirements):
-        yield "Tests that may reset the whole site didn't run", reset.remedy
+        yield "Tests that may reset the whole cluster didn't run", reset.remedy
 
 
 def _not_measured(measures: Sequence[str], verdict: Verdict) -> str:

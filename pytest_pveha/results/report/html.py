@@ -40,7 +40,7 @@ from pytest_pveha.results.report import (
     scope,
     stalls,
 )
-from pytest_pveha.results.report.badges import WARNING, answer, badge, of_test
+from pytest_pveha.results.report.badges import WARNING, answer, badge, for_a_test, of_test
 from pytest_pveha.results.report.findings import findings
 from pytest_pveha.results.report.first_screen import bar, failover
 from pytest_pveha.results.report.gaps import gaps
@@ -99,7 +99,8 @@ def templates() -> Environment:
         lstrip_blocks=True,
         keep_trailing_newline=True,
     )
-    environment.globals |= {"badge_of": badge, "bar_of": bar, "failover_of": failover, "trend_of": trend_chart}
+    environment.globals |= {"badge_of": badge, "badge_of_test": for_a_test}
+    environment.globals |= {"bar_of": bar, "failover_of": failover, "trend_of": trend_chart}
     environment.globals |= {"COVERS": COVERS, "NEXT": NEXT, "NOTHING_NEXT": NOTHING_NEXT}
     return environment
 
@@ -135,7 +136,7 @@ class _Page:
             "updated_nodes": updated_nodes(verdict),
             "compared": compared.table(environment.comparison),
             "simulated": verdict.simulated,
-            "site": verdict.site or "unknown site",
+            "site": verdict.site or "unknown cluster",
             "run": verdict.run,
             "alerts": alerts.table(verdict.alerts, self._names),
             "repaired": list(verdict.repairs.items()),
@@ -311,7 +312,7 @@ def _gate(verdict: Verdict) -> dict[str, Any]:
         result = WARNING if codes and codes <= warning_codes else answer(check.answer)
         advice = "" if check.answer == "yes" else check.advice
         checks.append({"title": check.title or check.id, "badge": result, "saw": check.saw, "advice": advice})
-    return {"verdict": badge(verdict.gate.verdict), "checks": checks}
+    return {"verdict": for_a_test(verdict.gate.verdict), "checks": checks}
 
 
 def _left(left: SiteAtEnd) -> dict[str, Any]:

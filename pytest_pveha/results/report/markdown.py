@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from pytest_pveha.results.report.before_and_after import BeforeAndAfter
+from pytest_pveha.results.report.results import for_a_test
 from pytest_pveha.results.report.summary import COVERS, NEXT, NOTHING_NEXT, Summary
 from pytest_pveha.terms import words
 
@@ -54,7 +55,7 @@ def _measurements(summary: Summary) -> Iterator[str]:
     if summary.results:
         yield from ("", "## What was measured", "", "| | result | measured | note |", "| --- | --- | --- | --- |")
     for row in summary.results:
-        yield f"| {' | '.join(map(_text, (row.name, row.word, row.figure, row.note)))} |"
+        yield f"| {' | '.join(map(_text, (row.name, for_a_test(row.word), row.figure, row.note)))} |"
     if summary.left_out:
         yield from ("", summary.left_out)
     if timeline := summary.timeline:

@@ -306,7 +306,8 @@ def _site(document: RunPlan, cut: Cut, *, with_window: bool) -> Iterator[str]:
     """Yield the lines about the site, the consent's window, and how far the plan knows the targets."""
     kind = "SIMULATED: nothing real is touched" if document.simulated else "real"
     nodes = f": {', '.join(document.nodes)}" if cut < Cut.REMARKS else ""
-    yield f"site {document.site} ({kind}), cluster {document.cluster}{nodes}"
+    site = "" if document.site == document.cluster else f", site {document.site}"
+    yield f"cluster {document.cluster} ({kind}){site}{nodes}"
     if with_window and (window := document.window):
         begin, end = datetime.fromisoformat(window.not_before), datetime.fromisoformat(window.not_after)
         hours = document.recurring or length((end - begin).total_seconds())

@@ -85,7 +85,7 @@ def word(stored: str) -> str:
 
 
 def for_a_test(result_word: str) -> str:
-    """Return the word for a test with that result on the terminal and in the record."""
+    """Return the word for a test with that result. JUnit keeps the other word, which programs read."""
     return _FOR_A_TEST.get(result_word, result_word)
 
 

@@ -152,7 +152,7 @@ def _scenario(tests: Sequence[JudgedTest], runs: tuple[TestRow, ...]) -> Scenari
         where=_some(sorted({run.where for run in runs}, key=_natural)),
         verdict=worst(run.verdict for run in runs),
         margin=runs[0].margin,
-        counts=results.counted(of_test(test).text for test in tests),
+        counts=results.counted(map(results.word_of_test, tests)),
         runs=runs,
         hidden=len(tests) - len(runs),
     )

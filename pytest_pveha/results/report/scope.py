@@ -22,7 +22,7 @@ _GUESTS: Final = "Guests proven to return"
 _PRODUCTION: Final = "Production"
 _STATES: Final = {results.PROVEN: State.PROVEN, results.FAILED: State.FAILED}
 _SEVERAL: Final = "A classic test may consist of several, and each counts once for each node or guest."
-_FORECAST: Final = "This is a forecast from each guest's own boot."
+_FORECAST: Final = "This is calculated from each guest's own boot."
 _EARLIER_RUNS: Final = "The numbers of nodes and guests include earlier runs."
 _NOT_PROVEN: Final = (State.FAILED, State.MISSING, State.UNPROVABLE, State.EXCEPTED)
 

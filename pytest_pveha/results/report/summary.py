@@ -167,7 +167,7 @@ def summarise(run: StoredRun) -> Summary:
     progress = run.completeness
     lacks_proofs = progress is not None and not progress.is_complete
     return Summary(
-        subject=f"{kind} of {verdict.site or 'an unknown site'}",
+        subject=f"{kind} of {verdict.site or 'an unknown cluster'}",
         simulated=verdict.simulated,
         verdict=verdict.verdict,
         sentence=_accepted(run, classics, test_words) if verdict.is_accepted else _not_accepted(verdict, reasons),
@@ -307,9 +307,9 @@ def _passed(which: str, proven: int, total: int, nodes: Sequence[str], *, test_g
     if proven == total:
         return f"{words.capital(which)} passed{where}{method}."
     if not proven:
-        return f"Nothing failed{where}, but {which} {'is' if total == 1 else 'are'} not proven yet."
+        return f"Nothing failed{where}, but {which} {'has' if total == 1 else 'have'} not passed yet."
     share = _NUMBERS[proven] if total < len(_NUMBERS) else proven
-    return f"Nothing failed, and {share} of {which} {'is' if proven == 1 else 'are'} proven{where}{method}."
+    return f"Nothing failed, and {share} of {which} passed{where}{method}."
 
 
 def _accepted(run: StoredRun, rows: Sequence[ClassicTest], tests: Sequence[str]) -> str:

@@ -149,7 +149,7 @@ def heading(run: StoredRun) -> str:
         about.append(durations.length(verdict.seconds))
     if run.environment.ticket:
         about.append(f"change ticket {run.environment.ticket}")
-    return _one_line(f"{verdict.site or 'unknown site'}{_simulated(verdict)}: {', '.join(about)}")
+    return _one_line(f"{verdict.site or 'unknown cluster'}{_simulated(verdict)}: {', '.join(about)}")
 
 
 def _update(run: StoredRun) -> Iterator[str]:

@@ -45,7 +45,7 @@ def _details(verdict: Verdict) -> Iterator[str]:
 
 
 def _time_spent(spent: TimeSpent) -> str:
-    text = f"site time {durations.length(spent.seconds)}, of which the tool added {durations.length(spent.tool_added)}"
+    text = f"run time {durations.length(spent.seconds)}, of which the tool added {durations.length(spent.tool_added)}"
     if spent.tool_added_percent is None:
         return text
     return f"{text} ({spent.tool_added_percent:g} % of the time spent waiting and watching)"

@@ -26,7 +26,7 @@ class TrackRecord:
     def sentence(self) -> str:
         """How many of the forecasts that runs have checked on this site came true, in words."""
         if not self.checked:
-            return "No run has checked a forecast on this site yet."
+            return "No run has checked a forecast on this cluster yet."
         if self.checked == 1:
             return f"The only forecast that a run has checked {'held' if self.held else 'missed'}."
         if self.held == self.checked:

@@ -38,7 +38,7 @@ def ask_alerts(site: Site) -> Iterator[PreflightAnswer]:
         for alert in alerts:
             if subjects := names.subjects_in(alert.text):
                 ours.append(f"{alert.name} ({', '.join(subjects)})")
-        about = f"; these name parts of this site, and won't count for a fault: {some(ours)}" if ours else ""
+        about = f"; these name parts of this cluster, and won't count for a fault: {some(ours)}" if ours else ""
         noun = "alert" if len(alerts) == 1 else "alerts"
         return yes(f"{monitoring.source} lists {len(alerts)} open {noun}{about}")
 

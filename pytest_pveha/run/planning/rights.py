@@ -42,7 +42,7 @@ def ask_rights(inventory: InventoryFile, observer: Observer) -> Iterator[Preflig
     if not site.cluster.proxmox:
         return
     yield from _expiry(inventory, site)
-    yield _rights_answer("may read the site, and heal it", site, partial(_for_every_test, site))
+    yield _rights_answer("may read the cluster, and heal it", site, partial(_for_every_test, site))
     yield _rights_answer("sees the guests' disks and devices", site, partial(_hardware, site))
     vms = [guest for guest in site.guests if GuestId.of(guest.sid).is_vm]
     if probed := [guest for guest in vms if guest.agent]:

@@ -166,7 +166,7 @@ class PlanSurvey:
         declared = self._inventory.model.cluster.name
         if scene.cluster != declared:
             raise UnsafeTarget(
-                f"the site answers for cluster {scene.cluster!r}, the inventory is for {declared!r}: "
+                f"the API answers for cluster {scene.cluster!r}, the inventory is for {declared!r}: "
                 "wrong endpoint, or wrong inventory"
             )
 

@@ -20,7 +20,7 @@ from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.pytest_ids import without_target
 
 WORDS: Final = {
-    Premise.HEALED: "the site being healed",
+    Premise.HEALED: "the cluster being healed",
     Premise.POWER_CONTROL: "the power controls to hit the right machine",
     Premise.WATCHDOG: "a watchdog to reset its node",
     Premise.FENCING: "HA to fence a lost node",
@@ -43,13 +43,13 @@ UNSAFE_AFTER = define(
 )
 RESTORE_FAILED = define(
     "required-restore-failed",
-    "the site requires a proven restore before a node is lost (backup.restore.required), and {test} was {verdict}",
+    "backup.restore.required demands a proven restore before a node is lost, and {test} was {verdict}",
     "Correct what that test found",
     "unsafe",
 )
 RESTORE_UNTRIED = define(
     "required-restore-untried",
-    "the site requires a proven restore before a node is lost (backup.restore.required), and no run has proven one",
+    "backup.restore.required demands a proven restore before a node is lost, and no run has proven one",
     "Run the restore tests first, with `-k restored`",
     "unsafe",
 )

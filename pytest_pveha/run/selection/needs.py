@@ -182,7 +182,7 @@ def ruled_out(item: pytest.Item, inventory: InventoryFile) -> str | None:
         return why
     if needs.get("switches") and not names_switches(inventory):
         return (
-            "the inventory names no switch, so whether the site outlasts the loss of one isn't known; add `switch` to "
+            "the inventory names no switch, so we can't tell if the cluster survives the loss of one; add `switch` to "
             "each corosync network under networks"
         )
     return None

@@ -43,7 +43,7 @@ def left_by(run: Path, site: str) -> set[str]:
             f"{OPTION} {run}: that folder has no readable verdict.json; name a run's folder, such as reports/latest"
         ) from None
     if other != site:
-        raise pytest.UsageError(f"{OPTION} {run}: that run tested the site {other}, not {site}")
+        raise pytest.UsageError(f"{OPTION} {run}: that run tested the cluster {other}, not {site}")
     return set(tests)
 
 

@@ -149,7 +149,7 @@ def _san(inventory: InventoryFile, test: MarkedTest) -> str | None:
     simulator = inventory.model.simulator
     if simulator is None or any(storage.type == "san" for storage in simulator.storages.values()):
         return None
-    return "the simulated site has no storage of type san"
+    return "the simulated cluster has no storage of type san"
 
 
 @word("feeds")

@@ -400,7 +400,7 @@ def suite_test(item: pytest.Item) -> SuiteTest | None:
         inventory = item.config.stash.get(INVENTORY, None)
         if ours and inventory is None:
             raise pytest.UsageError(
-                "these tests need a site. Name one with --inventory FILE, "
+                "these tests need a cluster. Name one with --inventory FILE, "
                 "or try the embedded one: pytest --inventory inventories/sim-3node.yml -m destructive"
             )
         ours = ours or item.get_closest_marker("readiness") is not None

@@ -107,7 +107,7 @@ def heal_site(
         with _connected(declared) as site:
             if site is None:  # the faults ended with the simulated site
                 for path in run_dirs:
-                    tell(f"{path}: its simulated site is gone; nothing is left to heal")
+                    tell(f"{path}: its simulated cluster is gone; nothing is left to heal")
                     runs.remove(path)
                 healed = len(run_dirs)
             else:
@@ -326,12 +326,12 @@ def _heal_run(
 ) -> None:
     """Heal that run, and report it. Raises HealFailed or EvidenceError if that fails."""
     if not (path / "journal.jsonl").exists():
-        raise EvidenceError(f"{path}: the run's journal is gone; look at the site, then remove its register")
+        raise EvidenceError(f"{path}: the run's journal is gone; look at the cluster, then remove its register")
     heal(path, site, runs, by=by, within=declared.model.objectives.settle, tell=tell, accept=accept, release=release)
     if warnings := left_down(read_with_heals(path)):
         tell(f"{path}: healed, but {in_words(warnings, len(warnings))}")
     else:
-        tell(f"{path}: healed, the site is as it {'is meant to be' if accept else 'was found'}")
+        tell(f"{path}: healed, the cluster is as it {'is meant to be' if accept else 'was found'}")
 
 
 def _recall_questions(copies: RunOnNodes, tell: Tell) -> None:

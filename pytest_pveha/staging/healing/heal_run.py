@@ -94,7 +94,7 @@ def heal(
             if not is_healed:
                 raise
             raise EvidenceError(
-                f"the site is as it was found, and that could not be written down ({error}); make room there, then "
+                f"the cluster is as it was found, and that could not be written down ({error}); make room there, then "
                 f"`pveha heal` again"
             ) from error
     runs.remove(run_dir)
@@ -164,7 +164,7 @@ def _heal_all(
         raise _failure(failed, observer, lines) from failed[0]
     found = site_as_found(lines)
     if found is None:
-        raise HealFailed(f"{run_dir}: its journal has no snapshot of the site as found; compare by hand")
+        raise HealFailed(f"{run_dir}: its journal has no snapshot of the cluster as found; compare by hand")
     try:
         if accept:
             found, rows = accepted(observer, found, within)

@@ -81,7 +81,7 @@ class Supervisor:
         said = self._log.read_text(encoding="utf-8", errors="replace").splitlines()
         return refusal(
             NO_SUPERVISOR,
-            f"the supervisor {what}{f' ({said[-1]})' if said else ''}. Nothing would heal the site if this run were "
+            f"the supervisor {what}{f' ({said[-1]})' if said else ''}. Nothing would heal the cluster if this run were "
             f"killed, so no fault is injected. Its log is {self._log}",
         )
 

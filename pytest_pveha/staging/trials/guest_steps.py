@@ -108,7 +108,7 @@ def boot(trial_run: TrialRun, targets: Mapping[TrialGuest, str]) -> dict[TrialGu
         tested.has_booted |= tested.works
         if not (tested.has_booted or trial_run.our_disk_boots):
             results[tested] = StepResult(
-                Trial.UNKNOWN, f"our disk has never booted on this site: {results[tested].detail}"
+                Trial.UNKNOWN, f"our disk has never booted on this cluster: {results[tested].detail}"
             )
     return results
 

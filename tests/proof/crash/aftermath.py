@@ -81,7 +81,7 @@ def healed_by(here: Place, inventory: Path, way: str, run: Struck) -> str:
     match way:
         case "kill":
             assert run.code == -signal.SIGKILL
-            assert "healed, the site is as it was found" in (run.folder / LOG).read_text()
+            assert "healed, the cluster is as it was found" in (run.folder / LOG).read_text()
             lines = run.lines
             assert {line.data["by"] for line in lines if "by" in line.data} == {"supervisor"}
             assert all("by" in line.data for line in lines if line.mono > run.at)

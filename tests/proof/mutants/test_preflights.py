@@ -598,7 +598,7 @@ ELSEWHERE = {
     "heal_all.py: has this cluster for ": "tests/simulated/cli/commands/test_lease.py::test_nobody_somebody_nobody",
     "copies.py: which no tool takes away": "tests/unit/observe/test_copies.py::test_what_can_be_taken_away_is",
     "copies.py: is not started, for it would not": "tests/unit/observe/test_copies.py::test_what_can_be_taken_away_is",
-    "lease.py: is using this site": "tests/simulated/cli/commands/test_heal.py::test_a_site_in_use_is_left_alone",
+    "lease.py: is using this cluster": "tests/simulated/cli/commands/test_heal.py::test_a_site_in_use_is_left_alone",
     "dead_man.py: a copy of what must be undone": f"{SAFETY}"
     "::test_an_undo_that_cannot_be_kept_by_a_majority_refuses_the_fault",
     "dead_man.py:_require_enough_armed": f"{DEAD_MEN}::test_the_remedy_fits_the_reason_why_no_node_is_armed",
@@ -752,7 +752,7 @@ def test_after_one_that_left_something_none_begins() -> None:
             for name in ("first", "second"):
                 answer = refused(run, name, cut("pve1"), ("power-cut",))
                 assert answer.reason.startswith(
-                    "site sim-3node: its nodes remember run 0a1b2c3d, which left something unhealed, so nothing new "
+                    "sim-3node: its nodes remember run 0a1b2c3d, which left something unhealed, so nothing new "
                     "may be broken. Type: pveha heal --inventory "
                 )
         run.begin("third", "third", 0)

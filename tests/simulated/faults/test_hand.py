@@ -79,7 +79,7 @@ def test_who_heals_elsewhere_knows_that_somebody_may_be_on_the_way(
     assert f"run {run} asked J. Doe (cord-pulled-1-pull): pull ALL power cables of" in heard
     assert "no answer is known: an operator may still do it" in heard
     assert f"Then type: pveha answer {run} {PLUG} done (or: refuse)" in heard
-    assert "healed, the site is" not in heard
+    assert "healed, the cluster is" not in heard
     asking(here, "6 h")  # the site's time is not that of who answers
     with answering(OperatorInbox(run)):
         assert heal_site(inventory, by="pveha heal", tell=told.append) >= 1

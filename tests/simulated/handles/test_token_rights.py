@@ -133,7 +133,7 @@ def test_a_role_on_a_guests_own_path_takes_away_what_it_does_not_have() -> None:
 @pytest.mark.parametrize(
     ("path", "lacks", "what"),
     [
-        ("/nodes/pve2", "Sys.Audit", "may read the site, and heal it"),
+        ("/nodes/pve2", "Sys.Audit", "may read the cluster, and heal it"),
         ("/nodes/pve2", "Sys.PowerMgmt", "may shut nodes down cleanly"),
         ("/vms/101", "VM.GuestAgent.Unrestricted", "may count the canaries' writes"),
         ("/vms/103", "VM.Backup", "sees the guests' backups"),

@@ -200,7 +200,7 @@ def test_xdist_is_refused_by_name(calm: Bench) -> None:
     assert result.code == pytest.ExitCode.USAGE_ERROR
     errors = [line for line in result.text.splitlines() if line.startswith("ERROR:")]
     assert len(errors) == 1
-    assert "-n (tests at the same time on one site)" in errors[0]
+    assert "-n (tests at the same time on one cluster)" in errors[0]
     assert "gw0" not in result.text
     assert not result.reports.exists()
 

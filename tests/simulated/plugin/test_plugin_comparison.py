@@ -99,7 +99,7 @@ def test_any_two_runs_can_be_compared(updated: tuple[Bench, list[Result]]) -> No
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (("--pveha-baseline", "no-such-run"), "no run of this site with an unchanged folder has this name"),
+        (("--pveha-baseline", "no-such-run"), "no run of this cluster with an unchanged folder has this name"),
         (("--pveha-baseline", "none", *FAILS), "--pveha-fail-on regression needs an earlier run"),
     ],
 )

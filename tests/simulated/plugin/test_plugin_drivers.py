@@ -125,7 +125,7 @@ def test_a_simulated_site_switches_nothing_real(bench: Bench) -> None:
     bench.suite(SUITE)
     result = bench.pytest("--inventory", "sim.yml")
     assert result.code == 4
-    assert "nodes.pve1.pdu.address: the site is simulated" in result.text
+    assert "nodes.pve1.pdu.address: the cluster is simulated" in result.text
 
 
 def test_the_page_shows_the_example() -> None:

@@ -99,7 +99,7 @@ def test_the_oracle_notices_each_page_that_differs(lab: Lab) -> None:
     acceptance(lab)
     ended = ending(lab)
     untruths = [
-        (ended.run / "summary.md", "| proven |", "| not proven yet |", "pages-differ"),
+        (ended.run / "summary.md", "| passed |", "| not passed yet |", "pages-differ"),
         (ended.run / "summary.md", "You allow 5 min", "You allow 6 min", "pages-differ"),
         (ended.run / "report.html", "acceptance/last/", "acceptance/other/", "pages-differ"),
         (ended.run / "report.html", "proven</span> The cluster survives the sudden", DENIAL, "pages-differ"),

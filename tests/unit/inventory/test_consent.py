@@ -67,7 +67,7 @@ def test_granted_before_anything_was_asked(tmp_path: Path) -> None:
 def test_no_consent(tmp_path: Path) -> None:
     """Without the block: refused, with what to add."""
     assert asked(site_of(tmp_path, REAL)) == (
-        "site.yml: consent: there is none, so nothing is broken on this site; "
+        "site.yml: consent: there is none, so nothing is broken on this cluster; "
         "add a consent block (docs/reference/inventory.md) once the change is approved"
     )
 
@@ -76,7 +76,7 @@ def test_not_destructive(tmp_path: Path) -> None:
     """destructive: false refuses, whatever else is granted."""
     site = site_of(tmp_path, REAL + FULL.replace("destructive: true", "destructive: false"))
     assert asked(site) == (
-        "site.yml: consent.destructive: is false, so nothing is broken on this site; "
+        "site.yml: consent.destructive: is false, so nothing is broken on this cluster; "
         "set it to true once the change is approved"
     )
 
@@ -164,8 +164,8 @@ def test_site_reset(tmp_path: Path) -> None:
 def test_combined(tmp_path: Path) -> None:
     """A second fault during the recovery from the first needs a leave of its own; a simulated site needs none."""
     assert asked(site_of(tmp_path, REAL + FULL), combined=True) == (
-        "site.yml: consent.combined: is false, and this test breaks something while the site recovers from something "
-        "else; leave that test out, or have combined granted"
+        "site.yml: consent.combined: is false, and this test breaks something while the cluster recovers from "
+        "something else; leave that test out, or have combined granted"
     )
     assert asked(site_of(tmp_path, REAL + FULL + "  combined: true\n"), combined=True) is None
     assert asked(site_of(tmp_path, SIMULATED), cluster_name="sim", combined=True) is None

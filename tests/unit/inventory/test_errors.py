@@ -348,7 +348,7 @@ def test_huge_file(tmp_path: Path) -> None:
     with pytest.raises(InventoryError) as caught:
         load(tmp_path / "site.yml")
     assert str(caught.value) == (
-        f"{tmp_path}/site.yml: is larger than 512 KiB; expected an inventory, one site a file "
+        f"{tmp_path}/site.yml: is larger than 512 KiB; expected an inventory, one cluster a file "
         "(pveha supports up to 32 nodes and 1,500 guests)"
     )
 

@@ -346,7 +346,7 @@ def test_simulator_supplies_what_the_file_leaves_out(tmp_path: Path) -> None:
 
 def test_nothing_is_supplied_to_a_real_site(tmp_path: Path) -> None:
     """A real site's addresses come from its file alone."""
-    with pytest.raises(ValueError, match="only a simulated site"):
+    with pytest.raises(ValueError, match="only a simulated cluster"):
         site_of(tmp_path, REAL).supplied({})
 
 

@@ -102,7 +102,7 @@ def test_it_does_not_advise_running_itself(capsys: pytest.CaptureFixture[str]) -
 def test_a_question_without_an_answer_is_neither_ok_nor_a_warning(capsys: pytest.CaptureFixture[str]) -> None:
     warnings = [PreflightAnswer(verdict, "", "", blocks=False, warns=True) for verdict in ("no", *["cant_tell"] * 2)]
     assert check._conclude([PreflightAnswer("yes", "", "")] * 5 + warnings) == 0
-    assert capsys.readouterr().out.startswith("READY: 5 answers are OK; 1 warning; 2 questions have no answer")
+    assert capsys.readouterr().out.startswith("READY: 5 checks are OK; 1 warning; 2 checks have no answer")
 
 
 @pytest.mark.slow
@@ -136,7 +136,7 @@ def test_a_real_style_site_is_ready(realish: Realish, tmp_path: Path, pinned: bo
     """By CA file or by fingerprints, over a live clock, with consent: everything is OK and nothing is touched."""
     done = realish.check(realish.describe(pinned=pinned), tmp_path)
     assert done.code == 0, done.out
-    assert "(real), cluster pveha-sim" in done.out
+    assert "pveha-sim (real)" in done.out
     assert "Consent: valid, ticket CHG-1" in done.out
     assert "The nodes' clocks agree with ours: within 1 s" in done.out
     assert realish.touched() == []

@@ -236,7 +236,7 @@ def test_nodes_of_another_cluster(realish: Realish, tmp_path: Path) -> None:
     described["consent"]["node_digest"] = node_digest(["pve1", "pve2"])
     done = realish.check(described, tmp_path)
     assert done.code == 1
-    assert "nodes only on the site: pve3" in done.out
+    assert "nodes only in the cluster: pve3" in done.out
 
 
 @pytest.mark.parametrize(

@@ -206,7 +206,7 @@ def test_a_simulated_site_that_is_gone_took_its_trouble_with_it(broken: Broken) 
     embedded.stop()
     code, out, _ = broken.heal()
     assert code == 0
-    assert "its simulated site is gone" in out
+    assert "its simulated cluster is gone" in out
     assert broken.open() == []
 
 
@@ -222,7 +222,7 @@ def test_a_site_in_use_is_left_alone(broken: Broken) -> None:
     finally:
         lease.give_back()
     assert code == 6
-    assert "is using this site" in err
+    assert "is using this cluster" in err
     assert not broken.powered_on()
 
 

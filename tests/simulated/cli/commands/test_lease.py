@@ -96,4 +96,4 @@ def test_a_simulated_site_that_does_not_run(shell: Shell, command: str) -> None:
     """There is nobody on it, and nothing is started to say so."""
     done = shell.pveha(command, SIMULATED)
     assert done.code == 4
-    assert "this simulated site does not run; nobody is on it" in done.err
+    assert "this simulated cluster does not run; nobody is on it" in done.err

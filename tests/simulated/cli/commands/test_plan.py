@@ -188,7 +188,7 @@ def test_a_word_of_pytests_own(project: Shell) -> None:
     """What a run would refuse is refused here; what it would take is taken."""
     done = project.pveha("plan", SIMULATED, "--", "--pveha-real-only")
     assert done.code == 4
-    assert "--pveha-real-only refuses such sites" in done.out + done.err
+    assert "--pveha-real-only refuses that" in done.out + done.err
 
 
 def test_a_real_site_is_only_read(realish: Realish, project: Shell) -> None:

@@ -33,7 +33,7 @@ def test_each_site_has_a_line_and_the_worst_decides(shell: Shell, sites: Path) -
     assert done.code == 0, done.out + done.err
     assert sorted(line.split()[1] for line in done.lines[:2]) == ["berlin:", "zurich:"]
     assert {line.split()[0] for line in done.lines[:2]} == {"ACCEPTED"}
-    assert done.lines[2].startswith("2 sites: 2 accepted")
+    assert done.lines[2].startswith("2 clusters: 2 accepted")
     assert (shell.place / "reports" / "index.html").read_text().count('<th scope="row">') == 2
     (sites / "broken.yml").write_text("site: 1\n")
     (sites / "zurich.yml").unlink()

@@ -103,12 +103,12 @@ def test_a_person_switches_a_node_off_and_watches(shell: Shell) -> None:
 def test_a_signal_ends_the_site(shell: Shell, number: signal.Signals) -> None:
     """Ctrl-C, a kill or a closed terminal: the site is gone, and that is the normal end."""
     with running(shell, "--speed", "5") as (process, printed):
-        assert printed[0].startswith("SIMULATED site sim-3node, at 5 times real time; process ")
+        assert printed[0].startswith("SIMULATED cluster sim-3node, at 5 times real time; process ")
         assert len(sites(shell)) == 1
         process.send_signal(number)
         _, err = process.communicate(timeout=BACKSTOP)
         assert process.returncode == 0
-        assert err == "pveha: the simulated site has ended\n"
+        assert err == "pveha: the simulated cluster has ended\n"
         assert sites(shell) == []
 
 
@@ -141,7 +141,7 @@ def test_a_real_inventory_is_refused(shell: Shell) -> None:
     """Nothing is started for a site that is not simulated."""
     done = shell.pveha("sim", EXAMPLE)
     assert done.code == 4
-    assert "describes a real site; nothing was started" in done.err
+    assert "describes a real cluster; nothing was started" in done.err
 
 
 @pytest.mark.parametrize("speed", ["0", "-1", "fast", "1001", "nan"])

@@ -64,7 +64,7 @@ def test_a_test_that_failed_once_is_named() -> None:
         return FinishedRun(SIMULATED.parent / f"run-{minute}", 0, {"verdict": verdict, "tests": tests, **times})
 
     lines = summary_lines(summed([one("accepted", 1), one("rejected", 2), one("accepted", 3)]))
-    assert lines[0] == "3 runs in 6 min of the site's time: 2 accepted, 1 rejected"
+    assert lines[0] == "3 runs in 6 min of cluster time: 2 accepted, 1 rejected"
     assert lines[1:] == [
         "  2 accepted, 1 rejected: A holds",
         "    a; first in run-2: it did not",

@@ -72,7 +72,7 @@ def test_the_last_accepted_run_that_measured_something(tmp_path: Path) -> None:
     unpin(site)
     unpin(site)
     assert pinned(site) == ""
-    with pytest.raises(UsageError, match="baseline r9: no run of this site"):
+    with pytest.raises(UsageError, match="baseline r9: no run of this cluster"):
         choose(site, entries, "r9")
 
 

@@ -206,10 +206,10 @@ def test_a_verdict_that_todays_rules_do_not_give_does_not_count(tmp_path: Path) 
 def test_another_sites_runs_do_not_count(tmp_path: Path) -> None:
     """Simulated ones for a real site least of all."""
     sealed(tmp_path, "1-simulated", a_run())
-    assert "the run was on a simulated site" in of(tmp_path, simulated=False).uncounted[0][1]
+    assert "the run was on a simulated cluster" in of(tmp_path, simulated=False).uncounted[0][1]
     sealed(tmp_path, "2-real", a_run(simulated=False))
     assert [run.verdict for run in of(tmp_path, simulated=False).runs] == ["accepted"]
-    assert "the run was on a real site" in of(tmp_path).uncounted[0][1]
+    assert "the run was on a real cluster" in of(tmp_path).uncounted[0][1]
     sealed(tmp_path, "3-other", a_run(site="elsewhere"))
     sealed(tmp_path, "4-other", a_run(cluster="elsewhere"))
     assert len(of(tmp_path).uncounted) == 3

@@ -92,7 +92,7 @@ def test_a_regression_is_on_the_page_and_in_the_metrics(tmp_path: Path) -> None:
     worse = replace(good, regression="Worse than run r1: guest start 26 s instead of 20 s.")
     sites = [standing("berlin", tested=(worse, good)), standing("zurich", tested=(good, worse))]
     text = page(sites, NOW)
-    assert "2 sites, none overdue, 1 worse than before" in text
+    assert "2 clusters, none overdue, 1 worse than before" in text
     assert text.index("zurich") < text.index(worse.regression) < text.index("berlin")
     write_metrics(tmp_path / "pveha.prom", sites, NOW)
     families = text_string_to_metric_families((tmp_path / "pveha.prom").read_text())

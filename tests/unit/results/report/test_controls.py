@@ -59,7 +59,7 @@ def test_results_are_ordered_by_requirement() -> None:
     controls = {control["id"]: control for control in dora["controls"]}
     question, scenario = controls["2024/1774 Art. 25(2)(a)"]["results"]
     assert (question["text"], question["badge"]) == ("Survived?", badge("not proven"))
-    assert question["tests"] == [{"title": "Power loss", "badge": badge("accepted"), "times": 2}]
+    assert question["tests"] == [{"title": "Power loss", "badge": badge("passed"), "times": 2}]
     assert (scenario["text"], scenario["badge"]) == ("A guest dies", badge("rejected"))
     assert controls["Art. 12(2)"]["results"] == []
     assert controls["2024/1774 Art. 25(2)(a)"]["counts"] == [

@@ -46,7 +46,7 @@ def test_an_accepted_run_is_shown_with_its_figures() -> None:
     """The page of a whole run shows its claims, phases, lanes, expectations and gate."""
     _, page = shown(accepted_run())
     text = Page(page).words()
-    assert "Tests on the simulated site" in text
+    assert "Tests on the simulated cluster" in text
     assert "vm:101 recovery time 2 min 27 s" in text
     assert "other nodes reset 0" in text
     assert page.count('<svg role="img"') == 5  # three measures in seconds, the phases, the lanes
@@ -70,7 +70,7 @@ def test_a_run_that_was_cut_off_says_so_for_the_whole() -> None:
     text = Page(page).words()
     assert "The run as a whole is not proven" in text
     assert "Observation the run was cut off" in text
-    assert "✓ proven" in text
+    assert "✓ passed" in text
 
 
 def test_a_gate_that_refused_is_told_at_the_top() -> None:

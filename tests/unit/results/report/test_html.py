@@ -125,7 +125,7 @@ def test_what_matters_comes_first() -> None:
     """After the contents come all scenarios, the findings, and what was not tested and why, and then single tests."""
     text = page(rejected=True).words().partition("Check the evidence Glossary")[2]
     order = [
-        "Tests on the simulated site",
+        "Tests on the simulated cluster",
         "Severity high",
         "What was not tested, and why",
         "part of this run: the run keeps to the scope one-per-role",

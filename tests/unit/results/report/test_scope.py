@@ -23,7 +23,7 @@ PVE1 = AcceptanceCriterion(Kind.NODE, "pve1", "pve1", State.PROVEN)
 )
 def test_only_the_return_of_ha_guests_is_a_forecast(needs, forecasts, is_forecast):
     *_, guests = scope.facts([], 0, needs, forecasts)
-    assert (guests.value, "forecast" in guests.note) == ("1 of 1", is_forecast)
+    assert (guests.value, "calculated" in guests.note) == ("1 of 1", is_forecast)
 
 
 @pytest.mark.parametrize(("crashes", "named", "excused"), [(0, False, True), (1, True, False)])

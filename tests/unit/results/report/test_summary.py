@@ -177,11 +177,12 @@ def test_a_missed_objective_is_proven_nowhere_even_if_it_is_only_a_warning() -> 
     test["claims"][0] |= {"value": 300.0, "low": 299.0, "high": 301.0, "verdict": "warning"}
     short = summary(verdict)
     said = {
-        of_test(read_test(test)).text,
+        results.word_of_test(read_test(test)),
         dict(junit.properties(read_test(test), simulated=True))[junit.RESULT],
         short.results[0].word,
     }
     assert (said, short.scope[0].value) == ({results.OPEN}, "1 not passed yet")
+    assert of_test(read_test(test)).text == "not passed yet"
 
 
 def test_no_classic_test_has_passed_if_none_ran() -> None:

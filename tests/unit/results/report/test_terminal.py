@@ -94,7 +94,7 @@ def test_details_have_a_line_for_each_test() -> None:
     assert lines[0].split(maxsplit=1) == ["PASSED", f"{samples.TITLE} [crm-master]"]
     assert lines[1].strip().endswith("3 min 12 s (± 1.2 s), objective at most 4 min; the worst of 6")
     assert "  not applicable: A lost OSD costs no acknowledged write.: the inventory has no ceph block" in lines
-    assert not any("The site is healthy" in line for line in lines)
+    assert not any("The cluster is healthy" in line for line in lines)
 
 
 def test_a_test_that_does_not_apply_is_listed_once() -> None:

@@ -91,13 +91,13 @@ def test_guests_that_did_not_move_have_one_result_in_every_place() -> None:
     in_junit = dict(junit.properties(read_test(test), simulated=True))
     summary = summarise(StoredRun.read(verdict))
     said = {
-        of_test(read_test(test)).text,
         in_junit[junit.RESULT],
         summary.results[0].word,
     }
     assert (test["verdict"], in_junit[junit.PROPERTY], said) == ("accepted", "accepted", {results.OPEN})
     assert line.startswith("  NOT PASSED YET")
-    assert summary.sentence == "Nothing failed, and one of the four applicable classic tests is proven on pve2."
+    assert of_test(read_test(test)).text == "not passed yet"
+    assert summary.sentence == "Nothing failed, and one of the four applicable classic tests passed on pve2."
 
 
 def test_a_reboot_shows_how_long_its_guests_were_down() -> None:
