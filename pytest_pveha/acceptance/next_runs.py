@@ -180,40 +180,55 @@ def _is_defined(test: str, inventory: InventoryFile) -> bool:
 def _retry_steps(status: AdvisedStatus, commands: NextCommands) -> Iterator[NextStep]:
     """Yield the steps that would prove the requirements that no run can prove now, once their obstacles are removed.
 
-    Those that only wait for a node that can be emptied share one run of the preset ``acceptance``, if the site wants
-    that preset.
+    Those that only wait for a node that can be emptied, or for a copy that boots in its group, share one run of the
+    preset ``acceptance``, if the site wants that preset.
     """
+    site = status.evidence
     requirements_by_run: dict[ProvingRun, list[AdvisedRequirement]] = {}
     after_evacuation = []
     for needed in (*status.due, *status.unprovable):
         if needed.retry is None:
             continue
-        fits_the_preset = _wants_one_run(status.evidence) and _is_in_acceptance(status.evidence, needed.retry)
+        fits_the_preset = _wants_one_run(site) and _is_in_acceptance(site, needed.retry)
         if needed.retry.awaits_evacuation and fits_the_preset:
             after_evacuation.append(needed)
         else:
             requirements_by_run.setdefault(needed.retry, []).append(needed)
+    by_guest = {}
+    for proving_run in list(requirements_by_run):
+        if _job_restores(site, proving_run.restore, requirements_by_run[proving_run]):
+            by_guest[proving_run.restore] = requirements_by_run.pop(proving_run)
+    restored = list(chain(*by_guest.values()))
     if after_evacuation:
-        yield _once_emptied(after_evacuation, commands)
+        yield _once_emptied([*after_evacuation, *restored], commands)
+    elif restored:
+        yield _after_repairs(site, _as_job(_restores(by_guest)), restored, commands)
     for proving_run, requirements in list(requirements_by_run.items())[:_MOST_NAMED]:
         if proving_run.shutdowns:
             yield _with_wider_consent(proving_run.node, requirements, commands)
             continue
         if proving_run.restore:
-            run = _restore_after_repair(status.evidence, proving_run.restore, requirements)
+            run = _restores({proving_run.restore: requirements})
         else:
-            run = _run(status.evidence, proving_run, requirements, times=1)
-        text = f"After the repairs, run this to prove {_names(requirements)}"
-        yield _with_consent(status.evidence, replace(run, text=text), commands)
+            run = _run(site, proving_run, requirements, times=1)
+        yield _after_repairs(site, run, requirements, commands)
 
 
-def _restore_after_repair(site: Evidence, sid: str, requirements: Sequence[AdvisedRequirement]) -> _AdvisedRun:
-    """Return the run that tries the guest's copy again. The job boots it in its whole group, which may slow it down."""
-    run = _restores({sid: requirements})
-    job_notices = site.copied_in(sid) and all(needed.has_gap(*SEEN_IN_A_COPY) for needed in requirements)
-    if job_notices and _wants_one_run(site):
-        return replace(run, options=["--preset", purposes.ACCEPTANCE], purpose=purposes.ACCEPTANCE, only_due=True)
-    return run
+def _job_restores(site: Evidence, sid: str, requirements: Sequence[AdvisedRequirement]) -> bool:
+    """Return whether the job tries the guest's copy again. It boots it in its whole group, which may slow it down."""
+    is_seen_in_a_copy = all(needed.has_gap(*SEEN_IN_A_COPY) for needed in requirements)
+    return is_seen_in_a_copy and site.copied_in(sid) is not None and _wants_one_run(site)
+
+
+def _as_job(run: _AdvisedRun) -> _AdvisedRun:
+    return replace(run, options=["--preset", purposes.ACCEPTANCE], purpose=purposes.ACCEPTANCE, only_due=True)
+
+
+def _after_repairs(
+    site: Evidence, run: _AdvisedRun, requirements: Sequence[AdvisedRequirement], commands: NextCommands
+) -> NextStep:
+    text = f"After the repairs, run this to prove {_names(requirements)}"
+    return _with_consent(site, replace(run, text=text), commands)
 
 
 def _once_emptied(unproven: Sequence[AdvisedRequirement], commands: NextCommands) -> NextStep:
@@ -240,8 +255,7 @@ def _runs(status: AdvisedStatus, due: Sequence[AdvisedRequirement]) -> Iterator[
     # the site wants that preset anyway, or it saves commands
     prefers_preset = _wants_one_run(site) or len(list(_separate_runs(site, in_preset))) > 1
     if in_preset and prefers_preset and _job_would_start(status):
-        run = _run(site, QUICK_RUN, in_preset, 1)
-        yield replace(run, options=["--preset", purposes.ACCEPTANCE], purpose=purposes.ACCEPTANCE, only_due=True)
+        yield _as_job(_run(site, QUICK_RUN, in_preset, 1))
         due = [needed for needed in due if needed not in in_preset]
     yield from _separate_runs(site, due)
 

@@ -203,6 +203,24 @@ def test_a_repaired_guest_is_tried_by_the_job_which_boots_its_whole_group(lab: L
     assert job_restores_web(lab, guests=today(NOW.timestamp()))
 
 
+def test_repaired_guests_share_one_command(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    lab.blocks |= {"backup": BACKUP, "consent": CONSENT | {"purpose": "acceptance"}}
+    boot = replace(lacking(), not_enabled=["snmpd.service"])
+    both = {"boot": boot.to_json(), "starts_together": 3}
+    judged = answers(db=both, web=both)
+    times = RecoveryTimes(boots={DB: boot, WEB: boot})
+    with monkeypatch.context() as patched:
+        patched.setattr("pytest_pveha.judge.recovery_times.measured", lambda _: times)
+        restored(lab, DB, **judged)
+        restored(lab, WEB, **judged)
+        lab.status()
+    turns(lab, **judged)
+    steps = lab.record()["completeness"]["steps"]
+    (step,) = [step for step in steps if any(line.endswith("acceptance --if-due") for line in step["commands"])]
+    assert "db" in step["text"]
+    assert "web" in step["text"]
+
+
 def test_more_guests_at_once_need_a_restore_only_beyond_the_rto(lab: Lab, copied: Copied) -> None:
     for _ in range(2):
         copied(copy(30))
