@@ -120,7 +120,6 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @pytest.hookimpl(tryfirst=True)  # before pytest imports the conftest.py of a folder that it took for one with tests
 def pytest_load_initial_conftests(early_config: pytest.Config, parser: pytest.Parser, args: list[str]) -> None:
     """Register ``--inventory``, unless another plugin such as pytest-ansible has done so: then we only read it."""
-    del args
     if not early_config.getini("pveha"):
         _refuse_lost_config(early_config)
     try:

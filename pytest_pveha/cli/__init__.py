@@ -234,5 +234,4 @@ class _Terminated(KeyboardInterrupt):
 
 
 def _terminated(number: int, frame: FrameType | None) -> None:
-    del frame
     raise _Terminated(number)

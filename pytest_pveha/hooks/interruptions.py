@@ -74,7 +74,6 @@ class Interruptions:
 
     def _signalled(self, number: int, frame: FrameType | None) -> None:
         """Handle a signal: during a test, end its wait; while sealing, only say so; else raise KeyboardInterrupt."""
-        del frame
         name = signal.Signals(number).name
         if self.sealing:
             self._say(f"{name}: the run is already ending. Please wait.")
@@ -117,7 +116,6 @@ class Interruptions:
         clock = run.clock
 
         def ring(number: int, frame: FrameType | None) -> None:
-            del number, frame
             self._timed_out_after = float(settings.timeout)
             clock.interrupt()
 

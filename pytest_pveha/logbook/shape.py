@@ -120,7 +120,6 @@ class Shape:
     @classmethod
     def model_for(cls, data: Mapping[str, Any]) -> type:
         """Return the model that reads this data: this one, or one that extends it."""
-        del data
         return cls
 
     @classmethod

@@ -41,7 +41,6 @@ class MonWitness:
 
     def __call__(self, view: View) -> None:
         """Ask the mons whose turn it is."""
-        del view
         self._turns.take()
 
     def ask_now(self) -> None:

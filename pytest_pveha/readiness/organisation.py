@@ -73,7 +73,6 @@ def fence_network(inventory: InventoryFile) -> Check | str:
     others = {name: network for name, network in model.networks.items() if name != "bmc"}
 
     def ask(observer: Observer) -> Answer:
-        del observer
         return _switches_apart(bmc, others)
 
     return Check.of(SHARED_SWITCH, "Fencing network", "The fencing network shares no switch with another network", ask)
@@ -148,7 +147,6 @@ def repeated(inventory: InventoryFile, lack: Repetition | None) -> Check | str:
         return "no earlier run that counts has injected a fault, so there is nothing to repeat yet"
 
     def ask(observer: Observer) -> Answer:
-        del observer
         if not lack.names:
             return cant_tell(" ".join(lack.unchecked)) if lack.unchecked else yes("the record lacks nothing")
         saw = f"the record lacks {listed(lack.names, 3)}"

@@ -49,7 +49,6 @@ class Watching:
                 signal.signal(number, handler)
 
     def _signalled(self, number: int, frame: FrameType | None) -> None:
-        del frame
         self._hurried = self._hurried or number in (signal.SIGTERM, signal.SIGHUP)
         if self._interruptible:
             self._run.clock.interrupt()

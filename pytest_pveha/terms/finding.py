@@ -242,7 +242,6 @@ class _Words(Formatter):
     """Fills a template. A field that an older or damaged journal lacks is written as ``?``."""
 
     def get_value(self, key: int | str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
-        del args
         return kwargs.get(str(key))
 
     def format_field(self, value: Any, format_spec: str) -> str:

@@ -324,7 +324,6 @@ class Container:
             raise AgentAway(f"{self.sid}: `true` ended with status {ran.status} in it: {ran.err.strip()[:200]}")
 
     def is_windows(self, deadline: Deadline | None = None) -> bool:
-        del deadline
         return False
 
     def run(self, deadline: Deadline | None = None, *words: str, input: str = "", reads: bool = False) -> ProgramResult:

@@ -42,7 +42,6 @@ def judge_unserved(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     Raises:
         Inconclusive: Ceph was not asked often enough to tell.
     """
-    del subject
     begin, until = _require_watched_period(test)
     spells = _inactive_spells(test, begin, until, before_repair=bool(params.get("before_repair")))
     # Ceph has named the inactive groups, so each can be timed by itself
@@ -124,7 +123,6 @@ def judge_silent_health(test: TestFacts, subject: str, params: Mapping[str, Any]
     Raises:
         Inconclusive: Ceph was not asked often enough to tell.
     """
-    del subject, params
     begin, until = _require_watched_period(test)
     health = _since(test, "ceph/health", begin)
     if not health or health[0].high > begin:
@@ -176,7 +174,6 @@ def overlap(first: Span, second: Span, begin: int) -> int:
 
 def judge_unreadable_data(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the greatest number of placement groups that were seen at once in a state in which data is lost."""
-    del subject, params
     begin, _ = _require_watched_period(test)
     most = max(_group_counts(_since(test, "ceph/lost", begin)))
     return counted(most, most)
@@ -195,7 +192,6 @@ def unreadable_data() -> Measure:
 
 def judge_full_ratios(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many of Ceph's fill limits that block writes or a rebuild were exceeded since the fault."""
-    del subject, params
     begin, _ = _require_watched_period(test)
     ratios = set()
     for change in _since(test, "ceph/full", begin):
@@ -217,7 +213,6 @@ def full_ratios() -> Measure:
 
 def judge_flaps(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how often OSDs went down since the fault, apart from one loss of each OSD that the fault was aimed at."""
-    del subject
     begin, _ = _require_watched_period(test)
     aimed_at = set(strings(params.get("osds")))
     osd_changes = [seen for seen in test.seen if seen.what.startswith("osd/")]
@@ -249,7 +244,6 @@ def judge_rebuilt(test: TestFacts, subject: str, params: Mapping[str, Any]) -> M
     Raises:
         Inconclusive: some lacked copies, but the test has waited since that reading.
     """
-    del subject, params
     _, last_answer = _require_watched_period(test)
     last = _group_counts(sorted(test.told("ceph/unclean"), key=lambda seen: seen.high))[-1]
     if last and any(last_answer < (wait.high or 0) for wait in test.expects):

@@ -67,7 +67,6 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
         Inconclusive: the guest wasn't watched, a probe has a gap of two periods at either end of an outage, or the
             guest was down and has also rebooted from inside.
     """
-    del params
     measured = _failover_or_failback(test, subject)
     if cut := _cut_networks(test, subject):
         measured = replace(measured, about="; ".join(filter(None, [*cut, measured.about])), remedy=_CHECK_CABLES)

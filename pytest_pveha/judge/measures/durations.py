@@ -43,7 +43,6 @@ def judge_recovery_time(test: TestFacts, subject: str, params: Mapping[str, Any]
         Inconclusive: the guest wasn't watched before the fault, no outage was seen, or a probe has a gap of two
             periods at either end of the outage.
     """
-    del params
     _, effect_low, effect_high = effect_of(test)
     recovered = recovery(test, subject)
     shortest = max(0, recovered.low - effect_high)

@@ -150,7 +150,6 @@ def time_home(guests: Iterable[HasSid], node: HasName) -> Measure:
 
 def judge_time_to_leave(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return the seconds from the heal until HA calls the node online."""
-    del subject
     node, heal = _node(params), _heal(test)
     back = next((change for change in _changes(test, f"node_status/{node}", "online") if change.high >= heal), None)
     if back is None:
@@ -177,7 +176,6 @@ def judge_moves(test: TestFacts, subject: str, params: Params) -> Measured:
     The journal has only changes. So zero counts only if the HA manager, which lists every service, was read after
     the heal.
     """
-    del params
     heal = _heal(test)
     if not _asked_since(test, heal):
         raise Inconclusive(f"where {subject} was after the heal nobody asked")
@@ -245,7 +243,6 @@ def misplaced(guests: Iterable[HasSid], homes: Mapping[str, Sequence[str]]) -> M
 
 def judge_parted(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return how many groups of guests ended on several nodes, although an HA rule keeps each on one node."""
-    del subject
     groups = [strings(group) for group in params.get("together") or ()]
     if not groups:
         return counted(0, 0)

@@ -23,7 +23,6 @@ def judge_collateral_resets(test: TestFacts, subject: str, params: Mapping[str, 
 
     The audits that compare all boot ids give the upper bound. Without their clear answer there is none.
     """
-    del subject
     victims = {fault.node for fault in test.faults if fault.node}
     victims.update(strings(params.get("except")))
     reset = reset_since(test, min(test.injection_times(), default=0)) - victims
@@ -54,7 +53,6 @@ def collateral_resets(*expected: HasName) -> Measure:
 
 def judge_violations(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many audits found harm. Those that couldn't tell, or are missing, raise the upper bound."""
-    del subject
     wanted = strings(params.get("audits"))
     audits = [audit for audit in test.audits if not wanted or audit.audit in wanted]
     if not audits:

@@ -26,7 +26,6 @@ def judge_fence_path_time(test: TestFacts, subject: str, params: Mapping[str, An
     For a path without an answer this is the time waited. A path that was refused at once has no time: it counts as
     broken.
     """
-    del subject
     asked, why_unasked = _asked_and_unasked(test, params)
     timed = [path for path in asked if _has_a_time(path)]
     if not timed:
@@ -63,7 +62,6 @@ def fence_path_time(nodes: Iterable[HasName]) -> Measure:
 
 def judge_broken_paths(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many paths are broken: no answer, a refusal, or a user that may not switch power."""
-    del subject
     return _count(test, params, _can_fence, lambda path: path.may_saw if path.answer == "yes" else path.saw)
 
 
@@ -81,7 +79,6 @@ def broken_paths(nodes: Iterable[HasName]) -> Measure:
 
 def judge_wrong_machines(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many paths lead to another machine than the one meant."""
-    del subject
     return _count(test, params, lambda path: path.own, lambda path: path.own_saw)
 
 

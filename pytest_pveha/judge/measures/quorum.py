@@ -30,7 +30,6 @@ def judge_both_quorate(test: TestFacts, subject: str, params: Mapping[str, Any])
     Raises:
         Inconclusive: a node was not asked often enough before it lost quorum.
     """
-    del subject
     fault, _, heal = cut_of(test)
     sides = [strings(params.get("one")), strings(params.get("other"))]
     if not all(sides):
@@ -97,7 +96,6 @@ def judge_time_to_quorum(test: TestFacts, subject: str, params: Mapping[str, Any
     Raises:
         Inconclusive: a node was not seen to be quorate again.
     """
-    del subject
     _, _, heal = cut_of(test)
     nodes = strings(params.get("nodes"))
     if not nodes:
@@ -136,7 +134,6 @@ def _quorate_again(test: TestFacts, node: str, begin: int) -> Seen:
 
 def judge_membership_changes(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many nodes counted other members than before, or were missed by the cluster, since the fault."""
-    del subject
     nodes = strings(params.get("nodes"))
     begin = watched_since(test, *nodes)
     # a change in the fault's short trial counts too
@@ -164,7 +161,6 @@ def membership_changes(nodes: Iterable[HasName]) -> Measure:
 
 def judge_quorum_losses(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many nodes said since the fault that they are not quorate."""
-    del subject
     nodes = strings(params.get("nodes"))
     begin = watched_since(test, *nodes)
     lost = {node_in(seen.what) for seen in test.seen if seen.high >= begin and _is_loss(seen)} & set(nodes)
@@ -190,7 +186,6 @@ def _is_loss(seen: Seen) -> bool:
 
 def judge_rejoins(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the most times that any one node regained quorum since the fault. One return ends every cut."""
-    del subject
     nodes = strings(params.get("nodes"))
     begin = watched_since(test, *nodes)
     # a change that may lie before this fault doesn't count: the node returned from an earlier, short cut
@@ -219,7 +214,6 @@ def judge_arbiters_apart(test: TestFacts, subject: str, params: Mapping[str, Any
     Raises:
         Inconclusive: neither side or both sides kept quorum, or a mon of that side was not asked often enough.
     """
-    del subject
     fault, begin, heal = cut_of(test)
     winners = []
     for side in (strings(params.get("one")), strings(params.get("other"))):

@@ -141,7 +141,6 @@ def _number(text: str | None) -> float:
 
 def judge_rebuild_time(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the time from the OSD's being marked out until all placement groups were active+clean."""
-    del subject
     rebuild = rebuild_of(test)
     if rebuild.end is None:
         raise Inconclusive("the end of the rebuild was not seen")
@@ -205,7 +204,6 @@ def judge_estimate(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
 
     The test's rebuild copied ``bytes`` to ``receivers`` OSDs. The estimated one has ``work_receivers`` OSDs.
     """
-    del subject
     test_bytes = integer(params.get("bytes")) or 0
     test_receivers = integer(params.get("receivers")) or 0
     work_bytes = integer(params.get("work_bytes")) or 0
@@ -367,7 +365,6 @@ def _of_load(*, during: bool) -> Measure:
 
 def judge_load_throughput(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the MiB a second that the load wrote in that phase."""
-    del params
     rate = writes_in(test, subject).throughput
     return Measured(rate, rate, rate, "MiB/s")
 
@@ -387,7 +384,6 @@ def load_throughput(*, during: bool) -> Measure:
 
 def judge_load_latency(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the 99th percentile of the write times in that phase."""
-    del params
     return writes_in(test, subject).percentile(99)
 
 
@@ -406,7 +402,6 @@ def load_latency(*, during: bool) -> Measure:
 
 def judge_load_slowdown(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many times as long a write of the load took during the rebuild as before the fault."""
-    del subject, params
     before, during = writes_in(test, BEFORE), writes_in(test, REBUILDING)
     if min(before.took.total(), during.took.total()) < 2:
         raise Inconclusive("hardly any write of the load returned")

@@ -78,7 +78,6 @@ def victim_of(test: TestFacts, params: Mapping[str, Any]) -> str:
 
 def judge_reset_after(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the seconds from the fault taking effect to the node's death."""
-    del subject
     _, low, high = effect_of(test)
     return _until_death(test, victim_of(test, params), low, high)
 
@@ -102,7 +101,6 @@ def judge_reset_after_last_feed(test: TestFacts, subject: str, params: Mapping[s
 
     The LRM writes its status right after it feeds. That status was read until the moment of the fault.
     """
-    del subject
     _, _, high = effect_of(test)
     node = victim_of(test, params)
     begin = begin_of(test)
@@ -142,7 +140,6 @@ def judge_starved_for(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     Raises:
         Inconclusive: the claim names no node, or nobody saw the death of one.
     """
-    del subject
     begin = begin_of(test)
     spans = {}
     for node in nodes_to_die(params):
@@ -211,7 +208,6 @@ def judge_last_reset(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     Raises:
         Inconclusive: the claim names no node, or nobody saw the death of one.
     """
-    del subject
     fault, _, high = effect_of(test)
     deaths = [death_of(test, node) for node in nodes_to_die(params)]
     # the cut was in force when its injection had returned
@@ -234,7 +230,6 @@ def last_reset(nodes: Iterable[HasName]) -> Measure:
 
 def judge_sides_reset(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return on how many sides of the cut a node was reset."""
-    del subject
     begin = begin_of(test)
     sides = [strings(params.get("one")), strings(params.get("other"))]
     for node in chain(*sides):
@@ -262,7 +257,6 @@ def judge_power_spread(test: TestFacts, subject: str, params: Mapping[str, Any])
     Raises:
         Inconclusive: the claim names no node, or the BMC of one was not seen to say off.
     """
-    del subject
     begin = begin_of(test)
     losses = [_power_loss(test, node, begin) for node in strings(params.get("nodes"))]
     if not losses:

@@ -20,7 +20,6 @@ _OWN_LINK = "Give corosync a link without other traffic"
 
 def judge_worst_latency(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the highest mean round trip (ms) that corosync on one of the nodes measured between two readings."""
-    del subject
     # ``least`` and ``most`` bound a reading's mean round trip
     timed = [line for line in _readings(test, params) if line.least is not None and line.most]
     lacking = set(strings(params.get("nodes"))) - {line.node for line in timed}
@@ -47,7 +46,6 @@ def worst_latency(nodes: Iterable[HasName]) -> Measure:
 
 def judge_token_wait(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the longest wait for the token in ms that a reading showed; above the timeout if the token was lost."""
-    del subject
     lines = _readings(test, params)
     if lost := next((line for line in lines if line.tokens_lost), None):
         return Measured(None, lost.token + 1, None, "ms", about=f"the token timed out on {lost.node}")
@@ -70,7 +68,6 @@ def token_wait(nodes: Iterable[HasName]) -> Measure:
 
 def judge_resent_messages(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many messages the nodes sent again."""
-    del subject
     count = sum(line.retransmits for line in _readings(test, params))
     return Measured(count, count, count, "count")
 
@@ -90,7 +87,6 @@ def resent_messages(nodes: Iterable[HasName]) -> Measure:
 
 def judge_nic_load(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the per cent of its speed that the emptiest of the loaded NICs carried."""
-    del subject, params
     if not test.nic_loads:
         raise Inconclusive("no load of a network is on record")
     least = min(test.nic_loads, key=lambda load: load.share)

@@ -55,7 +55,6 @@ def judge_round_trip(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     Raises:
         Inconclusive: a way was not measured, or nothing came back on it.
     """
-    del subject
     percentiles, medians = {}, {}
     for echo in _echoes_of_ways(test, params):
         if not echo.times:
@@ -84,7 +83,6 @@ def judge_jitter(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Me
     Raises:
         Inconclusive: a way was not measured, or too little came back on it.
     """
-    del subject
     jitters = {_name(echo): _jitter_of(echo) for echo in _echoes_of_ways(test, params)}
     most_uneven = max(jitters, key=lambda way: jitters[way].value)
     return _worst_of(jitters.values(), f"{most_uneven}, the most uneven of {len(jitters)} ways")
@@ -123,7 +121,6 @@ def judge_packet_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     Raises:
         Inconclusive: a way was not measured, or pings may be blocked and no other way lost any.
     """
-    del subject
     blocked, measured = [], []
     for echo in _echoes_of_ways(test, params):
         if echo.times or echo.link_down:
@@ -158,7 +155,6 @@ def judge_ring_latency(test: TestFacts, subject: str, params: Mapping[str, Any])
     Raises:
         Inconclusive: a node's corosync did not say it of another one.
     """
-    del subject
     echoes: dict[str, Echo] = {}
     for echo in _echoes_of_ways(test, params):
         if echo.ring_average is None:

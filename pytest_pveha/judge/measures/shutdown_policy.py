@@ -13,7 +13,6 @@ from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure
 
 def judge_stopped_by_policy(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many of the guests did not leave their node before it left the membership."""
-    del subject
     guests = params.get("guests")
     if not isinstance(guests, list):
         guests = []

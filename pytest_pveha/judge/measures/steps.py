@@ -19,7 +19,6 @@ def judge_unconfirmed_steps(test: TestFacts, subject: str, params: Mapping[str, 
     Raises:
         Inconclusive: the claim names none.
     """
-    del subject
     steps = strings(params.get("steps"))
     if not steps:
         raise Inconclusive("the claim names no step")

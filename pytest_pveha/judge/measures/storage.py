@@ -30,7 +30,6 @@ _YEAR = 365 * 86400.0
 
 def judge_lost_span(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return the seconds from the replica that the guest started from to the fault: its writes since are lost."""
-    del params
     _, low, high = effect_of(test)
     copy = _replica(test, subject)
     return between(max(0, low - copy.high), max(0, high - copy.low))
@@ -51,7 +50,6 @@ def lost_span(guests: Iterable[HasSid]) -> Measure:
 
 def judge_worst_lost_span(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return the greatest age of the guest's replica: its schedule's longest interval plus a run's duration."""
-    del params
     # the run has worked that age out from the replication job, and recorded it in seconds
     lags = test.told(f"replica_lag/{subject}")
     if lags and lags[0].new == "inf":  # the age has no limit; a year stands for that, and misses any RPO
@@ -78,7 +76,6 @@ def worst_lost_span(guests: Iterable[HasSid]) -> Measure:
 
 def judge_older_than_told(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return by how many seconds the replica is older than its job said before the fault; 0 if it isn't."""
-    del params
     replica = _replica(test, subject)
     promised, actual = replica.old or "", replica.new  # epoch seconds: by the job, and by the replica's snapshot
     if not (promised.isdigit() and actual.isdigit()) or promised == "0":
@@ -110,7 +107,6 @@ def _replica(test: TestFacts, subject: str) -> Seen:
 
 def judge_failed_requests(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return how many requests to the guest's disks failed since the fault, by QEMU's own count."""
-    del params
     fault = test.fault()
     begin = fault.before if fault is not None else None
     if begin is None:
@@ -217,7 +213,6 @@ def storage_stall(storage: ReadableStorage, *, unaided: bool = True) -> Measure:
 
 def judge_failed_reads(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return how many of the nodes' timed reads failed."""
-    del params
     rows = _of_nodes(test, "failed_reads", subject)
     counts = [int(row.new) for row in rows if row.new.isdigit()]
     all_have_counted = len(counts) == len(rows)

@@ -140,7 +140,6 @@ def start_after_death(guests: Iterable[HasSid], at: HasHomes) -> Measure:
 
 def judge_half_alive(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many of the guests surely, and how many possibly, started elsewhere while the victim still ran."""
-    del subject
     node = victim_of(test, params)
     begin = begin_of(test)
     guests = strings(params.get("guests"))
@@ -194,7 +193,6 @@ def judge_fence_margin(test: TestFacts, subject: str, params: Mapping[str, Any])
     Raises:
         Inconclusive: the claim names no node, or nobody saw the death of one.
     """
-    del subject
     fault, _, high = effect_of(test)
     begin = begin_of(test)
     cut_by = high if fault.after is None else fault.after
@@ -223,7 +221,6 @@ def judge_fences(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Me
 
     A fence can pass between two looks, so zero counts only if the nodes' journals name none either.
     """
-    del subject, params
     fault = test.fault()
     begin = fault.before if fault is not None and fault.before is not None else 0
     if inside(test, "api"):  # if the test watched the API throughout, that watch must have no gaps

@@ -20,7 +20,6 @@ def judge_unmet(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Mea
     Raises:
         Inconclusive: nothing was expected about the topic.
     """
-    del params
     expectations = [row for row in test.expects if row.topic == subject]
     if not expectations:
         raise Inconclusive(f"nothing was expected about {subject}")

@@ -183,7 +183,6 @@ def judge_lost_writes(test: TestFacts, subject: str, params: Mapping[str, Any]) 
 
     A write that no longer fits the chain of hashes counts too, since its content was changed.
     """
-    del params
     begin = _begin(test)
     readings = _all_readings(test, subject)
     before_fault = [reading.answered for reading in readings if reading.answered <= begin and reading.last_ack]
@@ -293,7 +292,6 @@ def judge_write_stall(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     The clock of a guest that was frozen stood still too, so the time that passed on our clock is added. If the guest's
     clock jumped, the time that can't have passed on ours is subtracted.
     """
-    del params
     fault = test.fault()
     begin = 0 if fault is None or fault.before is None else fault.before
     finished = list(_finished_stalls(test, subject, begin))
@@ -468,7 +466,6 @@ def judge_double_runs(test: TestFacts, subject: str, params: Mapping[str, Any]) 
 
     The lower bound counts the pairs that surely did, and the upper one those that may have.
     """
-    del params
     lives = [life for life in lives_of(test, subject) if life.first_ack is not None]
     if not lives:
         raise Inconclusive(f"no write of {subject} was read back{_why_unread(test, subject)}")
@@ -542,7 +539,6 @@ def judge_rebuild_slowdown(test: TestFacts, subject: str, params: Mapping[str, A
     Raises:
         Inconclusive: no copies were seen being made, or too few writes were read back that were made meanwhile.
     """
-    del params
     begin = _begin(test)
     rebuilds = [rebuild.surely for rebuild in _rebuilds(test)]
     if not any(end > max(begin, start) for start, end in rebuilds):

@@ -30,7 +30,6 @@ def _no_migration(inventory: InventoryFile, observer: Observer) -> Sequence[Find
 
 
 def _rare_replication(inventory: InventoryFile, observer: Observer) -> Sequence[Finding]:
-    del inventory
     found = replica_rpo.ask(observer).found(replica_rpo.code, replica_rpo.title)
     return [finding for finding in found if finding.verdict == "rejected"]
 

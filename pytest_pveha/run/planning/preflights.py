@@ -102,7 +102,6 @@ class _DryRun:
         self.faults: list[Fault] = []
 
     def break_with(self, make: Callable[[str], Fault], *about: object, **how: object) -> Broken:
-        del about, how
         self.faults.append(make(TAG))
         return nullcontext()
 
