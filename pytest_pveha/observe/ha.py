@@ -18,7 +18,7 @@ from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.condition import Condition, each_of, expectation, of_handles
 from pytest_pveha.observe.ha_journals import HaRefusals as HaRefusals
 from pytest_pveha.observe.ha_journals import find_in_journals as find_in_journals
-from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.observer import Observer, with_manager
 from pytest_pveha.observe.state.traces import read_tasks
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.changes import Change, ChangeClues, who_did
@@ -96,11 +96,8 @@ def fenced(victim: Node) -> Condition:
     ``recovery`` may pass within one round, so the journal is read.
     """
 
-    def ask(observer: Observer) -> Answer:
-        view = observer.look()
-        manager = view.manager
-        if manager is None:
-            return view.unseen()
+    @with_manager
+    def ask(observer: Observer, manager: Manager) -> Answer:
         awaiting_fence = []
         for sid in manager.at_work(victim.name):
             state = manager.services[sid].state
@@ -162,11 +159,8 @@ def all_fenced(victims: Nodes) -> Condition:
 def at_rest(nodes: Nodes) -> Condition:
     """No LRM of these nodes holds its lock or its watchdog. It releases both ten minutes after its last guest."""
 
-    def ask(observer: Observer) -> Answer:
-        view = observer.look()
-        manager = view.manager
-        if manager is None:
-            return view.unseen()
+    @with_manager
+    def ask(observer: Observer, manager: Manager) -> Answer:
         missing = [name for name in nodes.names if name not in manager.lrms]
         if missing:
             return cant_tell(f"nobody says what the LRM of {', '.join(missing)} does")
@@ -220,13 +214,11 @@ def guarding(nodes: Collection[str], since: float) -> Condition:
     Without quorum an LRM can do neither, and the watchdog expires (pve-ha-manager 5.2, LRM.pm: lock, feed, status).
     """
 
-    def ask(observer: Observer) -> Answer:
-        view = observer.look()
-        if view.manager is None:
-            return view.unseen()
+    @with_manager
+    def ask(observer: Observer, manager: Manager) -> Answer:
         late = []
         for name in sorted(nodes):
-            lrm = view.manager.lrms.get(name)
+            lrm = manager.lrms.get(name)
             if lrm is None or not lrm.guarded or lrm.timestamp <= since:
                 late.append(name)
         if late:
@@ -254,11 +246,9 @@ def under_way(manager: Manager) -> list[str]:
 def all_known() -> Condition:
     """The CRM knows every HA resource that is configured. It takes in new ones in its next round."""
 
-    def ask(observer: Observer) -> Answer:
-        view = observer.look()
-        if view.manager is None:
-            return view.unseen()
-        new = _just_added(observer, view.manager)
+    @with_manager
+    def ask(observer: Observer, manager: Manager) -> Answer:
+        new = _just_added(observer, manager)
         return no(f"just added: {', '.join(new)}") if new else yes("HA knows every resource")
 
     return Condition("HA knows every resource", ask)
@@ -284,11 +274,9 @@ def _just_added(observer: Observer, manager: Manager) -> list[str]:
 def nobody_moves() -> Condition:
     """No HA service is moving, starting or stopping, and no resource was just added."""
 
-    def ask(observer: Observer) -> Answer:
-        view = observer.look()
-        if view.manager is None:
-            return view.unseen()
-        moving = under_way(view.manager) or _just_added(observer, view.manager)
+    @with_manager
+    def ask(observer: Observer, manager: Manager) -> Answer:
+        moving = under_way(manager) or _just_added(observer, manager)
         return no(", ".join(moving)) if moving else yes("each is where it is to be")
 
     return Condition("no HA service on its way", ask, limit=limits.HA_ACTS, progress=progress.migrations)
@@ -303,14 +291,12 @@ def started(guests: Guests, on: Nodes) -> Condition:
     """Each guest is started by HA on one of these nodes, and its process was seen there."""
     refusals = HaRefusals()
 
-    def ask(observer: Observer) -> Answer:
-        view = observer.look()
-        if view.manager is None:
-            return view.unseen()
+    @with_manager
+    def ask(observer: Observer, manager: Manager) -> Answer:
         node_by_guest = {}
         guests_by_node: dict[str, set[str]] = {}
         for sid in observer.awaited(guests).sids:
-            service = view.manager.services.get(sid)
+            service = manager.services.get(sid)
             if service is None:
                 return no(f"{sid} is no HA service")
             if service.state != "started" or service.node not in on:

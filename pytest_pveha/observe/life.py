@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes.watchdog import SOFTWARE
 from pytest_pveha.observe import limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
-from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.observer import Observer, with_manager
 from pytest_pveha.observe.site_facts.reachable import responding
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.finding import Premise
@@ -117,13 +118,11 @@ def restarted_as_set(victim: Node) -> Condition:
 def recovered(residents: Guests, victim: Node) -> Condition:
     """Each guest runs on another node, or again on its own node after that was reset. Its process was seen there."""
 
-    def ask(observer: Observer) -> Answer:
-        view = observer.look()
-        if view.manager is None:
-            return view.unseen()
+    @with_manager
+    def ask(observer: Observer, manager: Manager) -> Answer:
         node_by_guest = {}
         for sid in observer.awaited(residents).sids:
-            service = view.manager.services.get(sid)
+            service = manager.services.get(sid)
             if service is None:
                 return no(f"{sid} is no HA service")
             if service.state != "started":

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe import ha, limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
-from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.observer import Observer, with_manager
 from pytest_pveha.terms.counts import guests_are
 
 _ASKED = "got shutdown request with shutdown policy"
@@ -66,16 +67,14 @@ def closed_its_watchdog(victim: Node) -> Condition:
 def empty(node: Node) -> Condition:
     """HA has no started service on the node, no guest of the inventory runs there, and its LRM is idle."""
 
-    def ask(observer: Observer) -> Answer:
-        view = observer.look()
-        if view.manager is None:
-            return view.unseen()
-        in_ha = sorted(sid for sid, row in view.manager.services.items() if row.node == node.name and row.running)
+    @with_manager
+    def ask(observer: Observer, manager: Manager) -> Answer:
+        in_ha = sorted(sid for sid, row in manager.services.items() if row.node == node.name and row.running)
         running = sorted(observer.processes(node).ages.keys() & {*observer.site.guests.sids})
         if in_ha or running:
             return no(f"still on {node.name}: {', '.join(dict.fromkeys([*in_ha, *running]))}")
         # the CRM master holds a watchdog of its own, even without guests
-        if node.watchdog_has_clients() and view.manager.master != node.name:
+        if node.watchdog_has_clients() and manager.master != node.name:
             return no(f"{node.name} is empty, and its watchdog is still held open")
         return yes(f"{node.name} is empty")
 
@@ -104,12 +103,10 @@ def votes(node: Node) -> Condition:
 def frozen(guests: Guests, victim: Node) -> Condition:
     """HA has frozen each guest on the node, so it does not recover them, however long the node is away."""
 
-    def ask(observer: Observer) -> Answer:
-        view = observer.look()
-        if view.manager is None:
-            return view.unseen()
+    @with_manager
+    def ask(observer: Observer, manager: Manager) -> Answer:
         for sid in guests.sids:
-            row = view.manager.services.get(sid)
+            row = manager.services.get(sid)
             if row is None:
                 return no(f"{sid} is no HA service")
             if (row.state, row.node) != ("freeze", victim.name):
@@ -133,11 +130,9 @@ def frozen(guests: Guests, victim: Node) -> Condition:
 def recovered_or_home(guests: Guests, victim: Node) -> Condition:
     """No guest has left the node, or a CRM fenced the node first."""
 
-    def ask(observer: Observer) -> Answer:
-        view = observer.look()
-        if view.manager is None:
-            return view.unseen()
-        rows = {sid: view.manager.services.get(sid) for sid in guests.sids}
+    @with_manager
+    def ask(observer: Observer, manager: Manager) -> Answer:
+        rows = {sid: manager.services.get(sid) for sid in guests.sids}
         away = sorted(sid for sid, row in rows.items() if row is None or row.node != victim.name)
         if not away:
             return yes(f"{', '.join(guests.sids)} never left {victim.name}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
+from functools import wraps
 from typing import Any, NamedTuple
 
 from pytest_pveha.clock import READ as READ  # extensions import it from here
@@ -54,6 +55,19 @@ class View:
 
 
 Listener = Callable[[View], None]
+
+
+def with_manager(question: Callable[[Observer, Manager], Answer]) -> Callable[[Observer], Answer]:
+    """Decorate a question about HA, so that it gets the manager's status from a new look, or says why there is none."""
+
+    @wraps(question)
+    def ask(observer: Observer) -> Answer:
+        view = observer.look()
+        if view.manager is None:
+            return view.unseen()
+        return question(observer, view.manager)
+
+    return ask
 
 
 class _Reading(NamedTuple):

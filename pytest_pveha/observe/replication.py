@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from pytest_pveha.clock import READ, SECOND
+from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
@@ -18,7 +19,7 @@ from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe import ha, limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, each_of, expectation
-from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.observer import Observer, with_manager
 from pytest_pveha.terms.counts import guests_are
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import seen_name
@@ -106,10 +107,8 @@ def started_from(replicas: Replicas) -> Condition:
     Also writes how old a replica would have been at the worst moment for the fault.
     """
 
-    def ask(observer: Observer) -> Answer:
-        view = observer.look()
-        if (manager := view.manager) is None:
-            return view.unseen()
+    @with_manager
+    def ask(observer: Observer, manager: Manager) -> Answer:
         sources = []
         site = observer.site
         allowed_nodes = site.cluster.ha_rules().candidates() if replicas else {}
@@ -151,10 +150,8 @@ def _unmanaged(sid: str) -> Answer:
 def turned_round(replicas: Replicas) -> Condition:
     """Each guest's job runs on the guest's present node, and replicates it to the node where it was."""
 
-    def ask(observer: Observer) -> Answer:
-        view = observer.look()
-        if (manager := view.manager) is None:
-            return view.unseen()
+    @with_manager
+    def ask(observer: Observer, manager: Manager) -> Answer:
         problems = []
         for guest in replicas:
             if guest.sid not in manager.services:

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 
 from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.guests.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
@@ -17,7 +18,7 @@ from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe import limits
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation, of_handles
-from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.observer import Observer, with_manager
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -165,10 +166,8 @@ def _working(luns: Iterable[multipath.Lun]) -> Counter[tuple[str, str]]:
 def left_on(guests: Guests, node: Node) -> Condition:
     """Write what HA has done with the guests of a node that has no storage. Any answer is right."""
 
-    def ask(observer: Observer) -> Answer:
-        view = observer.look()
-        if (manager := view.manager) is None:
-            return view.unseen()
+    @with_manager
+    def ask(observer: Observer, manager: Manager) -> Answer:
         services = {sid: manager.services[sid] for sid in guests.sids if sid in manager.services}
         if other := [sid for sid, row in services.items() if (row.state, row.node) != ("started", node.name)]:
             return yes("; ".join(f"HA has {sid} {services[sid].state} on {services[sid].node}" for sid in other))
@@ -184,10 +183,8 @@ def left_on(guests: Guests, node: Node) -> Condition:
 def errors_read(guests: Guests) -> Condition:
     """Write for each VM how many requests to its disks have failed, as its QEMU counts them."""
 
-    def ask(observer: Observer) -> Answer:
-        view = observer.look()
-        if (manager := view.manager) is None:
-            return view.unseen()
+    @with_manager
+    def ask(observer: Observer, manager: Manager) -> Answer:
         counts = []
         for guest in guests:
             service = manager.services.get(guest.sid)

@@ -13,7 +13,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.ha import under_way
-from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.observer import Observer, with_manager
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.counts import guests_are
@@ -30,16 +30,14 @@ from pytest_pveha.terms.placement import Placement
 def emptied(node: Node) -> Condition:
     """The node is in maintenance, and no HA service is on it or still leaving it, so it may be shut down."""
 
-    def ask(observer: Observer) -> Answer:
-        view = observer.look()
-        if view.manager is None:
-            return view.unseen()
-        state = view.manager.nodes.get(node.name)
+    @with_manager
+    def ask(observer: Observer, manager: Manager) -> Answer:
+        state = manager.nodes.get(node.name)
         if state != "maintenance":
             return no(f"HA calls {node.name} {state}")
-        here = view.manager.at_work(node.name)
+        here = manager.at_work(node.name)
         if here:
-            return no(f"still there: {', '.join(f'{sid} {view.manager.services[sid].state}' for sid in here)}")
+            return no(f"still there: {', '.join(f'{sid} {manager.services[sid].state}' for sid in here)}")
         running = sorted(sid for sid in observer.processes(node).ages if sid in observer.site.guests.sids)
         if running:
             return no(f"still running on {node.name}: {', '.join(running)}")
@@ -121,19 +119,17 @@ def home(guests: Guests, before: Snapshot) -> Condition:
     """Each guest has its earlier HA state on its earlier node, and its process was seen there. No other HA service is
     still on its way."""
 
-    def ask(observer: Observer) -> Answer:
-        view = observer.look()
-        if view.manager is None:
-            return view.unseen()
+    @with_manager
+    def ask(observer: Observer, manager: Manager) -> Answer:
         away = []
         for sid in guests.sids:
-            row = view.manager.services.get(sid)
+            row = manager.services.get(sid)
             placement = str(Placement(row.state, row.node)) if row is not None else "absent"
             if placement != before.services.get(sid, "absent"):
                 away.append(f"{sid} {placement}")
         if away:
             return no(f"not as before: {', '.join(away)}")
-        if moving := under_way(view.manager):
+        if moving := under_way(manager):
             return no(f"still on their way: {', '.join(moving)}")
         homes = {sid: Placement.of(before.services[sid]) for sid in guests.sids if sid in before.services}
         started = {sid: place.node for sid, place in homes.items() if place.state == "started"}
@@ -156,11 +152,9 @@ def settled(guests: Guests, before: Snapshot) -> Condition:
     """Each guest has its earlier HA state, on any node: rules may keep it where it went. No other HA service is still
     on its way."""
 
-    def ask(observer: Observer) -> Answer:
-        view = observer.look()
-        if view.manager is None:
-            return view.unseen()
-        rows = {sid: view.manager.services.get(sid) for sid in guests.sids}
+    @with_manager
+    def ask(observer: Observer, manager: Manager) -> Answer:
+        rows = {sid: manager.services.get(sid) for sid in guests.sids}
         states = {sid: row.state if row is not None else "absent" for sid, row in rows.items()}
         changed = [
             f"{sid} {state}"
@@ -169,7 +163,7 @@ def settled(guests: Guests, before: Snapshot) -> Condition:
         ]
         if changed:
             return no(f"not as before: {', '.join(changed)}")
-        if moving := under_way(view.manager):
+        if moving := under_way(manager):
             return no(f"still on their way: {', '.join(moving)}")
         return yes(f"{guests_are(len(guests))} as before")
 

@@ -9,13 +9,13 @@ from collections.abc import Mapping
 
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.nodes import software, watchdog
-from pytest_pveha.observe.answer import Answer, no, not_there, unless, yes
+from pytest_pveha.observe.answer import Answer, no, unless, yes
 from pytest_pveha.observe.failover.mobility import unequal_processors
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts import routes
 from pytest_pveha.observe.upkeep import same_version
 from pytest_pveha.passes import in_parallel
-from pytest_pveha.readiness.check import by_subject, check, check_of_nodes
+from pytest_pveha.readiness.check import by_subject, check, check_of_nodes, needs_proxmox
 from pytest_pveha.readiness.placed import Places, allowed_nodes, moved_guests, wherever_allowed
 from pytest_pveha.terms.finding import define
 
@@ -37,14 +37,13 @@ UNEXPECTED_VERSION = define(
     level="warning",
     about="nodes",
 )
+@needs_proxmox
 def _versions(observer: Observer, nodes: Nodes) -> Answer:
     """The ``nodes`` run the same Proxmox VE, kernel and packages as the others, and the version in the inventory.
 
     After a test, ``nodes`` are only those that have booted. One more node stands for the rest, which were alike before.
     """
     site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     others = list(site.nodes - nodes)
     compared = site.nodes.only(*nodes, *others[:1])
     alike = same_version(compared).ask(observer)
@@ -82,11 +81,9 @@ def _unequal_packages(installed: Mapping[str, routes.Software]) -> list[str]:
     level="warning",
     about="nodes",
 )
+@needs_proxmox
 def _watchdogs(observer: Observer, nodes: Nodes) -> Answer:
     """No node runs softdog although it is configured for a hardware watchdog: softdog hangs with the kernel."""
-    site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     findings, seen = [], []
     for name, (running, configured) in nodes.each(watchdog.running_and_wanted).items():
         seen.append(f"{name}: {running}")

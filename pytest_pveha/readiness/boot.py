@@ -13,9 +13,9 @@ from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.network.card_names import lost_cards
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes import boot
-from pytest_pveha.observe.answer import Answer, not_there, unless, yes
+from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import by_subject, check_of_nodes, guard
+from pytest_pveha.readiness.check import by_subject, check_of_nodes, guard, needs_proxmox
 from pytest_pveha.terms.finding import Finding, define
 
 HARDWARE_CLOCK = 60
@@ -71,11 +71,9 @@ OTHER_CYCLE = define(
     blocks=True,
     after="own-names",
 )
+@needs_proxmox
 def comes_back(observer: Observer, nodes: Nodes) -> Answer:
     """No node has a pending network change, lacks a disk of its /etc/fstab, or needs a passphrase to boot."""
-    site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     findings = []
     for name, (has_pending_network, missing_mounts) in nodes.each(boot.pending).items():
         if has_pending_network:
@@ -88,6 +86,7 @@ def comes_back(observer: Observer, nodes: Nodes) -> Answer:
     return unless(findings, yes("no network change is pending, and no disk is missing"))
 
 
+@needs_proxmox
 def _of_each_node(
     observer: Observer,
     nodes: Nodes,
@@ -97,8 +96,6 @@ def _of_each_node(
 ) -> Answer:
     """Ask each node, within ``patience`` seconds. Return the findings, or else yes with the text ``otherwise``."""
     site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     found = nodes.each(lambda node: list(ask(node, site.clock.deadline(patience))))
     return unless((finding for findings in found.values() for finding in findings), yes(otherwise))
 
@@ -167,11 +164,10 @@ def finds_cards(observer: Observer, nodes: Nodes) -> Answer:
     blocks=True,
     after="boot-cards",
 )
+@needs_proxmox
 def imports_pools(observer: Observer, nodes: Nodes) -> Answer:
     """A pool that was imported by hand without the cache, or whose cache was lost, is not there after a reset."""
     site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     on_zfs = [storage for storage in site.storages.defined().values() if storage.type == "zfspool"]
 
     def lost(node: Node, deadline: Deadline) -> Iterable[Finding]:

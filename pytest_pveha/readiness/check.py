@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
-from typing import Any
+from functools import wraps
+from typing import Any, Concatenate, ParamSpec
 
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.kinds import GateCheck
-from pytest_pveha.observe.answer import Answer
+from pytest_pveha.observe.answer import Answer, not_there
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.finding import CODES, Code, Finding, Level, literal
+
+P = ParamSpec("P")
 
 Ask = Callable[[Observer], Answer]
 AskNodes = Callable[[Observer, Nodes], Answer]
@@ -200,6 +203,18 @@ def check_of_nodes(
         return REGISTERED[about][name]
 
     return register
+
+
+def needs_proxmox(question: Callable[Concatenate[Observer, P], Answer]) -> Callable[Concatenate[Observer, P], Answer]:
+    """Decorate a question, so that its answer is "not there" on a site without Proxmox VE."""
+
+    @wraps(question)
+    def ask(observer: Observer, /, *args: P.args, **kwargs: P.kwargs) -> Answer:
+        if not observer.site.cluster.proxmox:
+            return not_there()
+        return question(observer, *args, **kwargs)
+
+    return ask
 
 
 def by_subject(code: Code, troubles: Iterable[tuple[str, str]]) -> list[Finding]:

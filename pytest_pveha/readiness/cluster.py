@@ -16,12 +16,12 @@ from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.cluster.cluster import FRESH, GuestRow, Manager
 from pytest_pveha.handles.cluster.ha_homes import kept_away, strangers
 from pytest_pveha.handles.guests.guest import Nodes
-from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, wrong, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.ha import quorum_whole
-from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.observer import Observer, with_manager
 from pytest_pveha.observe.quorum import links_down
-from pytest_pveha.readiness.check import check, check_of_nodes
+from pytest_pveha.readiness.check import check, check_of_nodes, needs_proxmox
 from pytest_pveha.readiness.responding import not_responding
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import Finding, define
@@ -155,12 +155,10 @@ def _themselves(observer: Observer) -> Answer:
     headline="{subject} couldn't rejoin the cluster after a reboot",
     blocks=True,
 )
+@needs_proxmox
 def _own_names(observer: Observer, nodes: Nodes) -> Answer:
     """pmxcfs doesn't start on a node whose own name only resolves to loopback addresses. Such a node keeps running
     until its next boot and then can't rejoin the cluster (pmxcfs.c, lookup_node_ip)."""
-    site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     lost = []
     for name, addresses in nodes.each(lambda node: node.named_at()).items():
         if all(ip_address(address).is_loopback for address in addresses):
@@ -201,12 +199,9 @@ def quorate(observer: Observer) -> Answer:
     again=180.0,
     needs_every_node=True,
 )
-def _master(observer: Observer) -> Answer:
+@with_manager
+def _master(observer: Observer, manager: Manager) -> Answer:
     """The CRM master is a member of the cluster, and has written its status recently."""
-    view = observer.look()
-    manager = view.manager
-    if manager is None:
-        return view.unseen()
     if _is_idle(observer, manager):
         return yes("HA has no resources, so the CRM is idle")
     state = manager.nodes.get(manager.master)
@@ -235,12 +230,9 @@ def _is_idle(observer: Observer, manager: Manager) -> bool:
     again=180.0,
     needs_every_node=True,
 )
-def _lrms(observer: Observer) -> Answer:
+@with_manager
+def _lrms(observer: Observer, manager: Manager) -> Answer:
     """Each node's LRM is active or idle. A node that the run keeps out of HA only needs a fresh timestamp."""
-    view = observer.look()
-    manager = view.manager
-    if manager is None:
-        return view.unseen()
     if _is_idle(observer, manager):
         return yes("HA has no resources, so the LRMs are idle")
     problems, doubt = [], ""
@@ -320,12 +312,11 @@ def _armed(observer: Observer) -> Answer:
     level="warning",
     blocks=True,
 )
+@needs_proxmox
 def _unmoved(observer: Observer) -> Answer:
     """Since Proxmox VE 9.2 HA can balance the nodes' load by itself, but not with ``basic``, the simplest scheduler
     (pve-ha-manager 5.2, Manager.pm, load_balance)."""
     site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     scheduling = site.cluster.options(site.clock.deadline(READ), "crs").get("crs", {})
     if not isinstance(scheduling, dict):
         return cant_tell(f"the datacenter's option crs is {scheduling!r}")
@@ -344,15 +335,13 @@ def _unmoved(observer: Observer) -> Answer:
     blocks=True,
     needs_every_node=True,
 )
-def _services(observer: Observer) -> Answer:
+@with_manager
+def _services(observer: Observer, manager: Manager) -> Answer:
     """Every HA service is started or stopped, and HA manages every HA guest of the inventory."""
-    view = observer.look()
-    if view.manager is None:
-        return view.unseen()
-    site, services = observer.site, view.manager.services
+    site, services = observer.site, manager.services
     # the manager doesn't list ignored resources, and lists disabled ones as stopped (Manager.pm)
     wanted = site.cluster.wanted()
-    states = _troubled_states(observer, view.manager)
+    states = _troubled_states(observer, manager)
     # a lock that outlived its task keeps HA from starting or moving the guest for ever
     locks = {sid: row.lock for sid, row in site.cluster.guests().items()} if states else {}
     # a resource that the manager hasn't picked up yet isn't protected either
@@ -489,14 +478,13 @@ def _where_guests_run(observer: Observer) -> dict[str, list[str]]:
     headline="services that HA needs aren't running",
     blocks=True,
 )
+@needs_proxmox
 def _daemons(observer: Observer) -> Answer:
     """HA's daemons run, and start with their node. One that isn't enabled is only missing after the first reset.
 
     `pvecm qdevice setup` enables the quorum device's daemon (pve-cluster, PVE/CLI/pvecm.pm).
     """
     site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     wanted = (*_DAEMONS, "corosync-qdevice") if site.layout.device else _DAEMONS
     states = site.nodes.each(lambda node: (node.units.inactive(wanted), node.units.lost_at_boot(wanted)))
     not_running, starts, findings = [], [], []
@@ -545,15 +533,13 @@ def _room(observer: Observer) -> Answer:
     again=600.0,
     needs_every_node=True,
 )
-def _answering(observer: Observer) -> Answer:
+@with_manager
+def _answering(observer: Observer, manager: Manager) -> Answer:
     """The started HA guests, and the inventory's guests without HA, respond to their probes.
 
     A guest that is silent before a fault can't be measured. If a task is working on it, that is only "can't tell".
     """
-    view = observer.look()
-    if view.manager is None:
-        return view.unseen()
-    services = view.manager.services
+    services = manager.services
     started_sids = {sid for sid, service in services.items() if service.state == "started"}
     started = [guest for guest in observer.site.guests if guest.sid in started_sids]
     silent = not_responding(observer, started, _answering.code)

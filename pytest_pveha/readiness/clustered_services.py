@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from pytest_pveha.handles.guests.clustered_service import ClusteredService
-from pytest_pveha.observe.answer import Answer, not_there, unless, yes
+from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.check import check, needs_proxmox
 from pytest_pveha.readiness.responding import not_responding
 from pytest_pveha.terms.finding import Finding
 
@@ -40,14 +40,13 @@ def _respond(observer: Observer) -> Answer:
     about="services",
     needs_every_node=True,
 )
+@needs_proxmox
 def _apart(observer: Observer) -> Answer:
     """Each of the inventory's clustered services keeps enough working members after the loss of any one node.
 
     The finding is about the node, so it refuses only the faults that take that node down.
     """
     site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     rows = site.cluster.guests()
     silent = _silent_members(observer)
     working = {sid: row.node for sid, row in rows.items() if row.status == "running" and sid not in silent}

@@ -5,9 +5,9 @@ from __future__ import annotations
 from math import inf
 
 from pytest_pveha.handles.nodes import watchdog
-from pytest_pveha.observe.answer import Answer, cant_tell, not_there, wrong, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, wrong, yes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.check import check, needs_proxmox
 from pytest_pveha.terms.repairs import command, with_repair
 from pytest_pveha.terms.shutdown_policies import command_to_migrate, set_to_migrate
 from pytest_pveha.terms.startup import start_delay, start_order
@@ -93,11 +93,10 @@ def startup_ignored(observer: Observer) -> Answer:
     level="warning",
     about="nodes",
 )
+@needs_proxmox
 def softdog(observer: Observer) -> Answer:
     """Every node has a hardware watchdog, because softdog can't reset a node whose kernel has stopped."""
     site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     drivers = site.nodes.each(watchdog.running)
     if soft := [name for name, driver in drivers.items() if driver == watchdog.SOFTWARE]:
         return wrong(softdog.code(nodes=soft))

@@ -13,9 +13,9 @@ from pytest_pveha.handles.cluster import migration
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import check_of_nodes, guard
+from pytest_pveha.readiness.check import check_of_nodes, guard, needs_proxmox
 from pytest_pveha.terms.guest_id import GuestId
 
 
@@ -32,14 +32,13 @@ from pytest_pveha.terms.guest_id import GuestId
     blocks=True,
     after="needs",
 )
+@needs_proxmox
 def ways(observer: Observer, nodes: Nodes) -> Answer:
     """The nodes can log in to each other at their migration addresses. Only logins from and to ``nodes`` are tried.
 
     HA chooses the nodes of a migration, so an old key or an unplugged cable is only noticed when it matters.
     """
     site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     cluster_addresses = site.cluster.addresses()
     network = migration.network(site.cluster)
     address_or_error = site.nodes.tried(

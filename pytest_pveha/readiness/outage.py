@@ -9,11 +9,11 @@ from collections.abc import Mapping
 
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.storage.storages import Defined
-from pytest_pveha.observe.answer import Answer, cant_tell, not_there, unless, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.identity import BMC
-from pytest_pveha.readiness.check import Check, check
+from pytest_pveha.readiness.check import Check, check, needs_proxmox
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import define
@@ -58,6 +58,7 @@ def after_outage(nodes: Nodes) -> Check:
     level="warning",
     about="storages",
 )
+@needs_proxmox
 def late_storage(observer: Observer) -> Answer:
     """HA doesn't wait for a storage. A guest ends in state ``error`` once it has used up its starts.
 
@@ -65,8 +66,6 @@ def late_storage(observer: Observer) -> Answer:
     counted, because a clean shutdown releases them.
     """
     site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     outside = {name for name, storage in site.storages.defined().items() if _is_outside(storage)}
     cluster, wanted, resources = ClusterState.of_pass(site), site.cluster.wanted(), site.cluster.ha_rules().resources
     sids = [sid for sid in site.guests.sids if outside and wanted.get(sid) == "started" and sid in cluster.guests]

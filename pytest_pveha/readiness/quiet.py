@@ -7,11 +7,11 @@ from datetime import UTC, datetime
 
 from pytest_pveha.handles.node import JournalLine, Node
 from pytest_pveha.handles.nodes.logs import OURS, searched_journal, whole_journal
-from pytest_pveha.observe.answer import Answer, not_there, unless, yes
+from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.logs.journals import BEFORE_FAULT
 from pytest_pveha.observe.logs.news import HEADLINES
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import Check
+from pytest_pveha.readiness.check import Check, needs_proxmox
 from pytest_pveha.terms.finding import Finding, define
 
 WEEK = 7 * 86400.0
@@ -48,11 +48,10 @@ def quiet(tested: float, began: float) -> Check:
     return Check.of(FIRED, "Watchdog history", title, lambda observer: _were_quiet(observer, since, began))
 
 
+@needs_proxmox
 def _were_quiet(observer: Observer, since: float, until: float) -> Answer:
     """Search each node's watchdog-mux journal for alarms after its last test. The moments are epoch s of our clock."""
     site, deadline = observer.site, observer.site.clock.deadline
-    if not site.cluster.proxmox:
-        return not_there()
     offsets = site.nodes.each(lambda node: node.clock_offset(deadline(_PATIENCE)).offset)
     logs = site.nodes.each(lambda node: whole_journal(node, since + offsets[node.name], deadline(_PATIENCE), _MUX))
     alarms = {name: list(filter(_is_alarm, lines)) for name, lines in logs.items()}

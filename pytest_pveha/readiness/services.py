@@ -14,14 +14,14 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.network import services
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, yes
 from pytest_pveha.observe.failover.model import LostParts, hanging
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.needed_services import NeededService, of_nodes, quorum_device, storage_servers
 from pytest_pveha.observe.site_facts.node_shares import node_shares
 from pytest_pveha.passes import in_parallel
-from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.check import check, needs_proxmox
 from pytest_pveha.terms.finding import Finding, define
 
 _MOVE_IT = "Move it to a storage that outlasts {node}, such as Ceph, replicated ZFS or a NAS; eject a CD image"
@@ -68,14 +68,13 @@ class Places:
     blocks=True,
     after="disks",
 )
+@needs_proxmox
 def lifelines(observer: Observer) -> Answer:
     """No guest of this cluster is its quorum device, or the server of a storage with guests' disks.
 
     A test that breaks such a guest's node takes a vote or the storage from the other nodes, too.
     The finding has no subject: the guest may move, and a fault of the network can cut it off as well.
     """
-    if not observer.site.cluster.proxmox:
-        return not_there()
     needed = [*quorum_device(observer.site), *storage_servers(observer.site, holding_guests=True)]
     places = _locate(observer, needed)
     if problems := _run_by_guests(needed, places):
@@ -116,10 +115,9 @@ def _served_by_nodes(site: Site) -> Iterator[Finding]:
     level="warning",
     after="lifelines",
 )
+@needs_proxmox
 def services_outside(observer: Observer) -> Answer:
     """The quorum device and the servers for storage, names, time and the nodes' mounts run outside of the cluster."""
-    if not observer.site.cluster.proxmox:
-        return not_there()
     needed = [*quorum_device(observer.site), *storage_servers(observer.site), *of_nodes(observer.site)]
     places = _locate(observer, needed)
     if problems := _run_by_guests(needed, places):

@@ -20,12 +20,12 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage import storages
 from pytest_pveha.handles.storage.replication import Status
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, Defined
-from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, wrong, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
 from pytest_pveha.observe.failover.obstacles import missing_disks, ties
-from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.observer import Observer, with_manager
 from pytest_pveha.observe.replication import worst_lag
 from pytest_pveha.observe.storages import PATIENT
-from pytest_pveha.readiness.check import by_subject, check
+from pytest_pveha.readiness.check import by_subject, check, needs_proxmox
 from pytest_pveha.readiness.placed import Places, allowed_nodes, wherever_allowed
 from pytest_pveha.readiness.unseen import NO_RIGHT
 from pytest_pveha.terms.counts import counted
@@ -92,17 +92,15 @@ NO_REPLICATION = define(
     headline="{subject} couldn't start on every node to which HA may move it",
     blocks=True,
 )
-def disks(observer: Observer) -> Answer:
+@with_manager
+def disks(observer: Observer, manager: Manager) -> Answer:
     """Every disk and medium of an HA guest is replicated, or on a storage that every node has.
 
     A device or a path of the guest's node only warns here. The check ``needs`` asks whether other nodes have it.
 
     A medium that PVE recreates at each start only needs a storage of that name on each node.
     """
-    view = observer.look()
-    if view.manager is None:
-        return view.unseen()
-    return wherever_allowed(observer, partial(_disks, observer, view.manager))
+    return wherever_allowed(observer, partial(_disks, observer, manager))
 
 
 def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
@@ -452,12 +450,11 @@ def _within_rpo(site: Site, lags: list[float]) -> Answer:
     about="storages",
     again=60.0,
 )
+@needs_proxmox
 def room(observer: Observer) -> Answer:
     """A guest stops at its next write to a full storage, and replication and backups to it fail. ``local`` is the
     node's root file system, which the node itself needs."""
     site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     shares = _used_shares(site)
     if not shares:
         return cant_tell("no storage for guests or their backups reports how full it is")
@@ -488,11 +485,10 @@ def _used_shares(site: Site) -> dict[str, float]:
     about="storages",
     again=60.0,
 )
+@needs_proxmox
 def pools_whole(observer: Observer) -> Answer:
     """Each node's ZFS pools are ONLINE. A mirror that lost a disk works silently, until the next loss destroys it."""
     site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     defined = site.storages.defined().values()
     local = [storage for storage in defined if storage.type == "zfspool"]
     if defined and not local:

@@ -17,9 +17,9 @@ from pytest_pveha.handles.storage.multipath import Lun, San
 from pytest_pveha.handles.storage.storage_server import luns_of
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, LVM, Defined
 from pytest_pveha.inventory.storage import OUTAGE
-from pytest_pveha.observe.answer import Answer, not_there, unless, yes
+from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import Ask, by_subject, check
+from pytest_pveha.readiness.check import Ask, by_subject, check, needs_proxmox
 from pytest_pveha.terms.finding import Finding, define
 
 SINGLE = define(
@@ -147,10 +147,9 @@ def _of_sans(ask: Callable[[Observer, _Seen], Answer]) -> Ask:
     The answer also gets a warning for each storage whose paths we can't read.
     """
 
+    @needs_proxmox
     @wraps(ask)
     def asking(observer: Observer) -> Answer:
-        if not observer.site.cluster.proxmox:
-            return not_there()
         seen = _read_sans(observer.site)
         answer = ask(observer, seen) if seen.names else _without_luns(seen)
         return unless([*answer.findings, *seen.unread()], answer)

@@ -7,10 +7,10 @@ from collections import Counter
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.cluster.cluster import MAX_WORKERS
 from pytest_pveha.handles.nodes import logs
-from pytest_pveha.observe.answer import Answer, not_there, unless, wrong, yes
+from pytest_pveha.observe.answer import Answer, unless, wrong, yes
 from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.check import check, needs_proxmox
 
 HEARTBEAT_GRACE = 20
 """Ceph's default of osd_heartbeat_grace, in seconds (its documentation, "Configuring Monitor/OSD Interaction")."""
@@ -24,11 +24,10 @@ HEARTBEAT_GRACE = 20
     headline="if {subject} fails, some of its {guests} HA guests wait for others to start (max_workers: {workers})",
     level="warning",
 )
+@needs_proxmox
 def max_workers(observer: Observer) -> Answer:
     """A lowered ``max_workers`` still lets the other nodes start all HA guests of a failed node at the same time."""
     site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     workers = site.cluster.max_workers()
     if workers >= MAX_WORKERS:
         return yes(f"each node starts {workers} guests at a time")
@@ -52,10 +51,9 @@ def max_workers(observer: Observer) -> Answer:
     headline="{nodes} would lose the journal in a reset, so nobody could tell its cause",
     level="warning",
 )
+@needs_proxmox
 def journal_on_disk(observer: Observer) -> Answer:
     site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     if volatile := [name for name, in_memory in site.nodes.each(logs.in_memory).items() if in_memory]:
         return wrong(journal_on_disk.code("", "journald writes to /run/log/journal", nodes=volatile))
     return yes("no node's journald writes to memory only")

@@ -17,7 +17,7 @@ from itertools import chain
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.node import JournalLine, Node
 from pytest_pveha.handles.nodes.logs import CHANGING, OF_VISITS, OURS, journal_begins, searched_journal
-from pytest_pveha.observe.answer import Answer, cant_tell, not_there, wrong, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, wrong, yes
 from pytest_pveha.observe.logs.news import (
     ALWAYS,
     HEADLINES,
@@ -28,7 +28,7 @@ from pytest_pveha.observe.logs.news import (
     without_standby_paths,
 )
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import by_subject, check
+from pytest_pveha.readiness.check import by_subject, check, needs_proxmox
 from pytest_pveha.readiness.quiet import moment, untested_since
 
 SEARCH_TIMEOUT = 60.0
@@ -76,14 +76,12 @@ class Log:
     blocks=True,
     after="boot-pools",
 )
+@needs_proxmox
 def warnings(observer: Observer) -> Answer:
     """Check the nodes' logs of the last hours for a failing disk or database.
 
     A yes also lists what else the logs have warned of since the last run, for a week at most.
     """
-    site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     since, until = untested_since(observer.tested, observer.opened), observer.opened
     logs, why_unread = _read_all(observer, since, until)
     failing = []
@@ -118,11 +116,9 @@ def _remarks(logs: Mapping[str, Log]) -> list[str]:
     after="warnings",
     needs_every_node=True,
 )
+@needs_proxmox
 def early_warnings(observer: Observer) -> Answer:
     """No node's log has a known warning since the last run, a week at most, that no test or planned work explains."""
-    site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     since, until = untested_since(observer.tested, observer.opened), observer.opened
     logs, why_unread = _read_all(observer, since, until)
     signs = []

@@ -15,7 +15,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
 from pytest_pveha.observe.failover.mobility import forbidding_settings, idle_volumes
 from pytest_pveha.observe.failover.obstacles import left_behind, ties
-from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.observer import Observer, with_manager
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.readiness.check import by_subject, check
 from pytest_pveha.readiness.placed import Places, allowed_nodes, moved_guests
@@ -39,7 +39,8 @@ STRANDED = "stranded"
     blocks=True,
     after="migration",
 )
-def way_home(observer: Observer) -> Answer:
+@with_manager
+def way_home(observer: Observer, manager: Manager) -> Answer:
     """Each HA guest can migrate back to its node after HA has recovered it elsewhere.
 
     A recovered guest starts without its snapshots and detached disks, but a migration moves all its volumes.
@@ -47,10 +48,7 @@ def way_home(observer: Observer) -> Answer:
     scan_local_volumes). A cloud-init drive is made anew, and at home its old one is in the way: it keeps its name, and
     pvesm doesn't overwrite it (sync_offline_local_volumes; pve-storage 9.1.7, volume_import).
     """
-    view = observer.look()
-    if view.manager is None:
-        return view.unseen()
-    return _way_home(observer, view.manager, observer.site.cluster.ha_rules().candidates())
+    return _way_home(observer, manager, observer.site.cluster.ha_rules().candidates())
 
 
 def _way_home(observer: Observer, manager: Manager, may: Places) -> Answer:

@@ -11,6 +11,7 @@ from contextlib import contextmanager
 import pytest
 
 from pytest_pveha.faults.ha_requests import request
+from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storage.replicas import start_by_hand
@@ -18,7 +19,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe import limits
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
-from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.observer import Observer, with_manager
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.operator import Procedure, Step
 from pytest_pveha.scenario.site_guests import SiteGuests
@@ -75,11 +76,9 @@ class Practice:
     def is_left_to_people(self) -> Condition:
         """The HA manager no longer lists the guests."""
 
-        def ask(observer: Observer) -> Answer:
-            view = observer.look()
-            if view.manager is None:
-                return view.unseen()
-            managed = sorted(self._targets.keys() & view.manager.services.keys())
+        @with_manager
+        def ask(observer: Observer, manager: Manager) -> Answer:
+            managed = sorted(self._targets.keys() & manager.services.keys())
             return no(f"HA still manages {', '.join(managed)}") if managed else yes("HA ignores them")
 
         return Condition("HA leaves the test guests to people", ask, limit=limits.HA_ACTS)

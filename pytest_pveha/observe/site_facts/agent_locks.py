@@ -16,7 +16,7 @@ from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.condition import Condition
-from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.observer import Observer, with_manager
 from pytest_pveha.terms import ha_timers
 
 SYNCED = 10.0
@@ -44,10 +44,8 @@ def cannot_start(observer: Observer, manager: Manager, node: str) -> str:
 def nodes_can_start() -> Condition:
     """Every node to which HA may move a guest can start it."""
 
-    def ask(observer: Observer) -> Answer:
-        view = observer.look()
-        if (manager := view.manager) is None:
-            return view.unseen()
+    @with_manager
+    def ask(observer: Observer, manager: Manager) -> Answer:
         online = [name for name in _members(observer) if manager.nodes.get(name) == "online"]
         reasons = (cannot_start(observer, manager, name) for name in online)
         return no(why) if (why := next(filter(None, reasons), "")) else yes("they can")
