@@ -2,11 +2,11 @@
 
     PvehaError
       UsageError     InventoryError  UnsafeTarget  SiteDirty  SiteBusy
-      SiteError      Unreachable  AuthRefused (TokenRefused, UnknownCertificate)  ProtocolError  TaskFailed  NoProxmox
+      SiteError      Unreachable  AuthRefused (TokenRefused, UnknownCertificate)  ProtocolError  NoProxmox
                      Unnamed
       FaultError     PreflightRefused (RuledOut)  NoEffect (WrongMachine)  DeadManFired  HealFailed
       WaitTimeout    CantTell (NotThere)
-      EvidenceError  Inconclusive  ClockUncertain  BadSignature  Unrecorded
+      EvidenceError  Inconclusive  BadSignature  Unrecorded
       TimedOut
       StopAsked      an operator, or the end of the consent's window, stopped the campaign
     NotMet(AssertionError)   the condition was observed to be false until the deadline
@@ -89,15 +89,6 @@ class ProtocolError(SiteError):
         self.status = status
 
 
-class TaskFailed(SiteError):
-    """A PVE task ended with an exit status other than OK."""
-
-    def __init__(self, upid: str, log: str) -> None:
-        super().__init__(f"task {upid} failed: {log}")
-        self.upid = upid
-        self.log = log
-
-
 class NoProxmox(SiteError):
     """The inventory says that the site has no Proxmox, so no node can ever answer this question."""
 
@@ -176,10 +167,6 @@ class Inconclusive(EvidenceError):
 
 class NothingToMeasure(Inconclusive):
     """What was to be measured didn't take place, such as a load that wasn't allowed. A claim about it is not proven."""
-
-
-class ClockUncertain(EvidenceError):
-    """The offset between a node's clock and ours isn't known closely enough."""
 
 
 class Unrecorded(EvidenceError):

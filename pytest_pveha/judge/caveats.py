@@ -13,8 +13,7 @@ from pytest_pveha.terms.pytest_ids import function_of
 from pytest_pveha.terms.verdicts import COME_BACK, Outcome
 
 IN_PART: Final = Outcome.IN_PART.value
-NOT_SHOWN: Final = Outcome.NOT_SHOWN.value
-"""These two are stored in verdicts and records. ``results/report/results.py`` has the words that people read."""
+"""It is stored in verdicts and records. ``results/report/results.py`` has the words that people read."""
 
 
 class Caveat(StrEnum):

@@ -21,9 +21,6 @@ from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.updates import CLEAN
 from pytest_pveha.terms.verdicts import WORST_FIRST, worst
 
-ROLES: Final = ("crm-master", "other")
-"""The roles that change what a fault does; any other is nobody's in particular."""
-
 _SOME_DAY: Final = "2026-01-01T00:00:00Z"
 
 

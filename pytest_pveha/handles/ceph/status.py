@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 
 from pytest_pveha.handles.json_reply import JsonObject, once
 
-CLEAN = "active+clean"
 _BESIDE_CLEAN = frozenset({"scrubbing", "deep", "snaptrim", "snaptrim_wait"})
 """Maintenance that a healthy placement group may undergo (Ceph's documentation, Placement Group States)."""
 _REBALANCING = frozenset({"remapped", "backfill_wait", "backfilling", "forced_backfill"})

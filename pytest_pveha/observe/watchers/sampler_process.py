@@ -15,7 +15,7 @@ import sys
 import threading
 from collections.abc import Mapping
 from dataclasses import asdict
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple
 
 from pytest_pveha.clock import SECOND, Clock, LiveClock
 from pytest_pveha.logbook.journal import Write
@@ -37,22 +37,7 @@ class _Streak(NamedTuple):
     since: int
 
 
-class Sampling(Protocol):
-    """A sampler, in this process or in another one."""
-
-    @property
-    def alive(self) -> bool: ...
-    def watch(self, probes: list[PortTarget]) -> None: ...
-    def fast(self) -> None: ...
-    def slow(self) -> None: ...
-    def ration(self, rates: Mapping[str, int]) -> None: ...
-    def mark(self) -> None: ...
-    def good_since(self, subject: str) -> int | None: ...
-    def silent(self, subject: str) -> bool: ...
-    def stop(self) -> None: ...
-
-
-def sampler(clock: Clock, write: Write, per_second: int = 10) -> Sampling:
+def sampler(clock: Clock, write: Write, per_second: int = 10) -> Sampler | SamplerProcess:
     """Return a sampler in this process for a simulated site, whose time it shares; else one in a child process."""
     period = SECOND // per_second
     return Sampler(clock, write, fast=period) if clock.simulated else SamplerProcess(write, fast=period)

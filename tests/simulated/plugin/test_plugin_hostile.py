@@ -21,7 +21,7 @@ NASTY = (
 
 SUITE = f'''
 import logging
-from pytest_pveha.errors import ProtocolError, Unreachable, NotMet, HarmSeen, TaskFailed
+from pytest_pveha.errors import ProtocolError, Unreachable, NotMet, HarmSeen
 from pytest_pveha.observe.answer import no, cant_tell
 from pytest_pveha.observe.condition import Condition
 
@@ -45,7 +45,7 @@ def test_is_told_it(run):
 @pytest.mark.destructive
 def test_is_told_it_by_a_task(run):
     """Gets it in a task's log."""
-    raise TaskFailed("UPID:" + NASTY, NASTY)
+    raise ProtocolError("UPID:" + NASTY)
 
 @pytest.mark.destructive
 def test_is_harmed(run):
