@@ -12,7 +12,7 @@ from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.fault import CephLoss, Danger, DeadMan, Effect, Fault, GuestLoss, Reach, Undo
-from pytest_pveha.faults.network import check_addresses, check_free, none_left, remove_rules
+from pytest_pveha.faults.network import check_addresses, check_free, is_address, none_left, remove_rules
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.verbs import Broken, Faults, dry_run, in_force, verb
 from pytest_pveha.handles.ceph import shell
@@ -53,16 +53,11 @@ CLUSTER, PUBLIC = "cluster", "public"
 
 
 @dataclass(frozen=True, slots=True)
-class OsdKilled(Fault):
-    """Kill an OSD's process, as the kernel does when memory runs out.
+class _OsdFault(Fault):
+    """A fault that takes one OSD away, with its undo."""
 
-    Blast radius: the OSD, until systemd restarts it. Undo: start it, and mark it in with its weight.
-    """
-
-    kind = "osd-killed"
     stalls_ceph = True
     alert_topic = "ceph"
-    is_fleeting = True
     family = "storage"
     danger = Danger.STORAGE
     prerequisites = Prerequisites()
@@ -70,7 +65,6 @@ class OsdKilled(Fault):
         "on the OSD's node: systemctl unmask --runtime ceph-osd@N; systemctl reset-failed ceph-osd@N; "
         "systemctl start ceph-osd@N; ceph osd in N"
     )
-    takes = 180.0
 
     node: str
     osd: int
@@ -84,10 +78,45 @@ class OsdKilled(Fault):
         return Reach(frozenset(), costs_membership=False, ceph=CephLoss(osds=frozenset({self.osd})))
 
     def preflight(self, observer: Observer) -> None:
-        _preflight(observer, self.node, self.osd, self.pid)
+        """Raise PreflightRefused unless the OSD runs as that process, and Ceph calls it up and in."""
+        node, unit = observer.site.nodes[self.node], osd_unit(self.osd)
+        try:
+            active = node.units.active(unit)
+            running = self.pid in node.pids()
+        except SiteError as error:
+            raise refusal(SITE_UNREADABLE, f"osd.{self.osd} on {self.node} is not broken: {error}") from error
+        if not (active and self.pid and running):
+            raise refusal(ALREADY_DOWN, f"{unit} on {self.node} does not run; there is nothing to break")
+        _require_up_and_in(observer, self.node, [self.osd])
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
-        return _dead_man(observer, self.node, self.osd, self.weight)
+        """Let its node start the OSD and mark it in, also after a reboot. Another node marks it in, too."""
+        nodes = observer.site.nodes
+        # nodes in other rooms come first
+        others = sorted(nodes - {nodes[self.node]}, key=lambda node: node.room == nodes[self.node].room)
+        on_osds_node = Undo(self.node, _undo(self.osd, self.weight), outlives_reboot=True)
+        on_another_node = [
+            Undo(node.name, _in_again(self.osd, self.weight), outlives_reboot=True) for node in others[:1]
+        ]
+        return DeadMan.on_every(on_osds_node, *on_another_node)
+
+    def heal(self, observer: Observer) -> None:
+        _heal_osds(observer, self.node, (self.osd,), {self.osd: self.weight})
+
+    def healed(self, observer: Observer) -> Answer:
+        return _up_and_in(observer, self.node, {self.osd: self.weight})
+
+
+@dataclass(frozen=True, slots=True)
+class OsdKilled(_OsdFault):
+    """Kill an OSD's process, as the kernel does when memory runs out.
+
+    Blast radius: the OSD, until systemd restarts it. Undo: start it, and mark it in with its weight.
+    """
+
+    kind = "osd-killed"
+    is_fleeting = True
+    takes = 180.0
 
     def inject(self, observer: Observer) -> None:
         node = observer.site.nodes[self.node]
@@ -96,12 +125,6 @@ class OsdKilled(Fault):
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the process is missing in the node's process table."""
         return _process_gone(observer, self.node, self.osd, self.pid)
-
-    def heal(self, observer: Observer) -> None:
-        _heal_osds(observer, self.node, (self.osd,), {self.osd: self.weight})
-
-    def healed(self, observer: Observer) -> Answer:
-        return _up_and_in(observer, self.node, {self.osd: self.weight})
 
 
 @verb
@@ -121,7 +144,7 @@ def _break_osd(faults: Faults, osd: OsdDaemon, fault: Callable[[str, int, int, f
 
 
 @dataclass(frozen=True, slots=True)
-class OsdLost(Fault):
+class OsdLost(_OsdFault):
     """Stop an OSD and keep it stopped, as if its disk had died.
 
     Blast radius: the OSD. After mon_osd_down_out_interval Ceph rebuilds its data elsewhere. Undo: start it, and mark it
@@ -129,37 +152,15 @@ class OsdLost(Fault):
     """
 
     kind = "osd-lost"
-    stalls_ceph = True
-    alert_topic = "ceph"
-    family = "storage"
-    danger = Danger.STORAGE
-    prerequisites = Prerequisites()
-    undo = OsdKilled.undo
     takes = 900.0
 
-    node: str
-    osd: int
-    pid: int
-    """Its main process before the fault."""
-    weight: float = 1.0
-    """Its weight (``ceph osd reweight``) before the fault."""
     out: bool = False
     """Whether we mark it out at once."""
-
-    @property
-    def reach(self) -> Reach:
-        return Reach(frozenset(), costs_membership=False, ceph=CephLoss(osds=frozenset({self.osd})))
-
-    def preflight(self, observer: Observer) -> None:
-        _preflight(observer, self.node, self.osd, self.pid)
-
-    def dead_man(self, observer: Observer, kept: str) -> DeadMan:
-        return _dead_man(observer, self.node, self.osd, self.weight)
 
     def inject(self, observer: Observer) -> None:
         observer.site.nodes[self.node].units.take_away(osd_unit(self.osd), observer.site.clock.deadline(STOP))
         if self.out:
-            _on_any_node(observer, lambda node: shell.mark_out(node, self.osd, observer.site.clock.deadline(2 * ASK)))
+            ask_any_node(observer, lambda node: shell.mark_out(node, self.osd, observer.site.clock.deadline(2 * ASK)))
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the process is missing in the node's process table, and Ceph calls the OSD down on another node."""
@@ -169,12 +170,6 @@ class OsdLost(Fault):
         if _osd_map(observer, self.node).osds[self.osd].up:
             return no(f"Ceph still calls osd.{self.osd} up")
         return yes(f"{gone.saw}, and Ceph calls osd.{self.osd} down")
-
-    def heal(self, observer: Observer) -> None:
-        _heal_osds(observer, self.node, (self.osd,), {self.osd: self.weight})
-
-    def healed(self, observer: Observer) -> Answer:
-        return _up_and_in(observer, self.node, {self.osd: self.weight})
 
 
 @verb
@@ -429,14 +424,14 @@ class NooutSet(Fault):
         return DeadMan(undos, min(2, len(undos)))
 
     def inject(self, observer: Observer) -> None:
-        _on_any_node(observer, lambda node: shell.set_flag(node, "noout", observer.site.clock.deadline(ASK)))
+        ask_any_node(observer, lambda node: shell.set_flag(node, "noout", observer.site.clock.deadline(ASK)))
 
     def took_effect(self, observer: Observer) -> Answer:
         return yes("noout is set") if self._is_set(observer) else no("noout is not set")
 
     def heal(self, observer: Observer) -> None:
         if self._is_set(observer):
-            _on_any_node(observer, lambda node: shell.unset_flag(node, "noout", observer.site.clock.deadline(ASK)))
+            ask_any_node(observer, lambda node: shell.unset_flag(node, "noout", observer.site.clock.deadline(ASK)))
 
     def healed(self, observer: Observer) -> Answer:
         return no("noout is still set") if self._is_set(observer) else yes("noout is not set")
@@ -486,11 +481,11 @@ class OsdNooutSet(NooutSet):
 
     def inject(self, observer: Observer) -> None:
         setting = shell.words("osd", "add-noout", *map(str, self.osds))
-        _on_any_node(observer, lambda node: node.act(observer.site.clock.deadline(ASK), *setting))
+        ask_any_node(observer, lambda node: node.act(observer.site.clock.deadline(ASK), *setting))
 
     def heal(self, observer: Observer) -> None:
         if self._is_set(observer):
-            _on_any_node(observer, lambda node: node.act(observer.site.clock.deadline(ASK), *self._unsetting))
+            ask_any_node(observer, lambda node: node.act(observer.site.clock.deadline(ASK), *self._unsetting))
 
     @property
     def _unsetting(self) -> tuple[str, ...]:
@@ -510,24 +505,6 @@ def _with_noout(observer: Observer, asked_last: str) -> set[int]:
 def _osd_map(observer: Observer, *asked_last: str) -> OsdMap:
     """Return the OSD map from the first node that answers."""
     return ask_any_node(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)), asked_last)
-
-
-def _on_any_node(observer: Observer, act: Callable[[Node], object]) -> None:
-    """Act on the first node on which it works."""
-    ask_any_node(observer, act)
-
-
-def _preflight(observer: Observer, name: str, osd: int, pid: int) -> None:
-    """Raise PreflightRefused unless the OSD runs as that process, and Ceph calls it up and in."""
-    node, unit = observer.site.nodes[name], osd_unit(osd)
-    try:
-        active = node.units.active(unit)
-        running = pid in node.pids()
-    except SiteError as error:
-        raise refusal(SITE_UNREADABLE, f"osd.{osd} on {name} is not broken: {error}") from error
-    if not (active and pid and running):
-        raise refusal(ALREADY_DOWN, f"{unit} on {name} does not run; there is nothing to break")
-    _require_up_and_in(observer, name, [osd])
 
 
 def _require_up_and_in(observer: Observer, name: str, osds: Iterable[int]) -> None:
@@ -558,7 +535,7 @@ def _heal_osds(observer: Observer, name: str, osds: Iterable[int], weights: dict
 
 
 def _take_in(observer: Observer, osd: int, weight: float) -> None:
-    _on_any_node(observer, lambda node: shell.take_in(node, osd, weight, observer.site.clock.deadline(2 * ASK)))
+    ask_any_node(observer, lambda node: shell.take_in(node, osd, weight, observer.site.clock.deadline(2 * ASK)))
 
 
 def _up_and_in(observer: Observer, name: str, weights: dict[int, float]) -> Answer:
@@ -592,16 +569,6 @@ def _in_again(osd: int, weight: float) -> tuple[ShellLine, ...]:
     return tuple(ignoring_errors(quote(*command)) for command in commands)
 
 
-def _dead_man(observer: Observer, name: str, osd: int, weight: float) -> DeadMan:
-    """Let its node start the OSD and mark it in, also after a reboot. Another node marks it in, too."""
-    nodes = observer.site.nodes
-    # nodes in other rooms come first
-    others = sorted(nodes - {nodes[name]}, key=lambda node: node.room == nodes[name].room)
-    on_osds_node = Undo(name, _undo(osd, weight), outlives_reboot=True)
-    on_another_node = [Undo(node.name, _in_again(osd, weight), outlives_reboot=True) for node in others[:1]]
-    return DeadMan.on_every(on_osds_node, *on_another_node)
-
-
 def _other_use_of_network(observer: Observer, is_in_network: Callable[[str], bool]) -> str:
     """Name what else uses the network to be cut: corosync or our connection to a node; empty if neither does.
 
@@ -618,7 +585,7 @@ def _other_use_of_network(observer: Observer, is_in_network: Callable[[str], boo
         ) from error
     for name, addresses in sorted(rings.items()):
         for address in addresses:
-            if not _is_address(address):
+            if not is_address(address):
                 raise refusal(
                     ADDRESS_UNKNOWN,
                     f"corosync calls a link of {name} {address!r}, so it cannot be told whether it is cut",
@@ -627,14 +594,6 @@ def _other_use_of_network(observer: Observer, is_in_network: Callable[[str], boo
                 return f"corosync ({name} at {address})"
     our_targets = [*ssh_addresses.items(), *((node.name, host) for node in site.nodes for host, _ in node.addresses)]
     for name, address in our_targets:
-        if _is_address(address) and is_in_network(address):
+        if is_address(address) and is_in_network(address):
             return f"our way to {name} ({address})"
     return ""
-
-
-def _is_address(text: str) -> bool:
-    try:
-        ip_address(text)
-    except ValueError:
-        return False
-    return True

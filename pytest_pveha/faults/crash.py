@@ -88,7 +88,7 @@ class KernelCrash(Fault):
 
     def summon(self, observer: Observer) -> None:
         """Ask the operator to stand by if nothing else would restart the node."""
-        node = _node(observer, self.node)
+        node = observer.site.nodes[self.node]
         if not self.returns and node.operator is not None and means_of(node) == "operator":
             text = f"go to {self.node}, which will crash and need a reset; touch nothing, and say when you stand there."
             # the tag is pveha-RUN-FAULT, and a question's name begins with the fault's
@@ -96,7 +96,7 @@ class KernelCrash(Fault):
 
     def preflight(self, observer: Observer) -> None:
         """Refuse unless the node can be crashed by sysrq, its watchdog is armed, and something would restart it."""
-        node = _node(observer, self.node)
+        node = observer.site.nodes[self.node]
         if not self.returns and means_of(node) == "none":
             raise RuledOut(
                 f"{self.node} would stay dark after a crash: its kernel.panic is 0, its watchdog is softdog, and the "
@@ -112,16 +112,16 @@ class KernelCrash(Fault):
     def inject(self, observer: Observer) -> None:
         try:
             crash = into(quote("echo", "c"), SYSRQ)
-            _node(observer, self.node).act(observer.site.clock.deadline(LAST_WORD), "sh", "-c", crash)
+            observer.site.nodes[self.node].act(observer.site.clock.deadline(LAST_WORD), "sh", "-c", crash)
         except Unreachable:
             return  # expected: a crashed node doesn't answer
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the node is silent and left the membership, or has already booted again."""
-        if answers(observer, _node(observer, self.node)):
+        if answers(observer, observer.site.nodes[self.node]):
             # record the present boot id, which booted_anew compares with the earlier one
-            observer.boot_id(_node(observer, self.node))
-            if not booted_anew(observer, _node(observer, self.node)):
+            observer.boot_id(observer.site.nodes[self.node])
+            if not booted_anew(observer, observer.site.nodes[self.node]):
                 return no(f"{self.node} still responds")
             return yes(
                 f"{self.node} has booted anew; {_describe_watchdog(observer, self.node)}",
@@ -203,7 +203,7 @@ class DaemonKilled(Fault):
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let other nodes reset the node at its BMC. Without one it resets itself, unless its watchdog did before."""
-        if _node(observer, self.node).bmc is not None:
+        if observer.site.nodes[self.node].bmc is not None:
             return reset_by_others(observer, self.node, kept)
         exit_if_running = all_of(quote("systemctl", "is-active", self.unit), quote("exit", "0"))
         return DeadMan.on_every(
@@ -212,7 +212,7 @@ class DaemonKilled(Fault):
         )
 
     def inject(self, observer: Observer) -> None:
-        _node(observer, self.node).act(_read_deadline(observer), "systemctl", "kill", "-s", "KILL", self.unit)
+        observer.site.nodes[self.node].act(_read_deadline(observer), "systemctl", "kill", "-s", "KILL", self.unit)
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the process is missing in the node's process table."""
@@ -227,14 +227,14 @@ class DaemonKilled(Fault):
 
     def heal(self, observer: Observer) -> None:
         """Reset the node if it is silent for longer than a boot, or if it runs on without the daemon."""
-        node = _node(observer, self.node)
+        node = observer.site.nodes[self.node]
         if _stays_silent(observer, self.node):
             reset_silent_node(observer, self.node, self.tag)
         elif observer.boot_id(node) == self.boot_id and not node.units.active(self.unit, _read_deadline(observer)):
             reset_node(observer, self.node, self.tag, f"{self.node} still ran without {self.unit}")
 
     def healed(self, observer: Observer) -> Answer:
-        node = _node(observer, self.node)
+        node = observer.site.nodes[self.node]
         if not node.units.active(self.unit, _read_deadline(observer)):
             return no(f"{self.unit} on {self.node} does not run")
         return yes(f"{self.unit} on {self.node} runs")
@@ -298,12 +298,12 @@ class DaemonsFrozen(Fault):
         """Freeze the daemons. If watchdog-mux keeps running, first wait for the LRM to feed it, to time the reset."""
         if MUX not in self.units:
             self._wait_for_lrm_round(observer)
-        _node(observer, self.node).act(_read_deadline(observer), *self._signal("STOP"))
+        observer.site.nodes[self.node].act(_read_deadline(observer), *self._signal("STOP"))
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether all of them are stopped, by the node's process table."""
         asked = observer.site.clock.now()
-        still_running = set(self.pids) - watchdog.stopped(_node(observer, self.node), _read_deadline(observer))
+        still_running = set(self.pids) - watchdog.stopped(observer.site.nodes[self.node], _read_deadline(observer))
         if still_running:
             return no(f"not all of {', '.join(self.units)} stand still on {self.node}")
         observer.note(seen_name(self._journal_name, node=self.node), "stopped", asked, observer.site.clock.now(), "ssh")
@@ -314,7 +314,7 @@ class DaemonsFrozen(Fault):
 
     def heal(self, observer: Observer) -> None:
         """Let frozen daemons continue. Reset a node that stays silent, or runs on without its watchdog-mux."""
-        node = _node(observer, self.node)
+        node = observer.site.nodes[self.node]
         if _stays_silent(observer, self.node):
             reset_silent_node(observer, self.node, self.tag)
         elif watchdog.stopped(node, _read_deadline(observer)) & set(self.pids):
@@ -325,7 +325,7 @@ class DaemonsFrozen(Fault):
 
     def healed(self, observer: Observer) -> Answer:
         """Whether the daemons continue, the watchdog can no longer reset the node, and the node is guarded again."""
-        if watchdog.stopped(_node(observer, self.node), _read_deadline(observer)) & set(self.pids):
+        if watchdog.stopped(observer.site.nodes[self.node], _read_deadline(observer)) & set(self.pids):
             return no(f"daemons of {self.node} stand still")
         if self._may_still_reset(observer):
             return no(f"{self.node} goes on; whether its watchdog still resets it is not known yet")
@@ -352,7 +352,7 @@ class DaemonsFrozen(Fault):
 
         The LRM feeds the watchdog once in each round. A freeze right after that shows when its timeout began.
         """
-        clock, node = observer.site.clock, _node(observer, self.node)
+        clock, node = observer.site.clock, observer.site.nodes[self.node]
         deadline = clock.deadline(LRM_ROUND)
         new_stamps = 0
         while new_stamps < 2 and not deadline.expired():  # the first status is of an earlier round
@@ -390,17 +390,13 @@ def _frozen(faults: Faults, victim: Node, units: tuple[str, ...], at_most: str) 
 # --- shared ----------------------------------------------------------------------------------------------------------
 
 
-def _node(observer: Observer, name: str) -> Node:
-    return observer.site.nodes[name]
-
-
 def given_up(observer: Observer, name: str) -> bool:
     """Whether watchdog-mux ended while it had clients, and the node runs on although that should reset it.
 
     systemd doesn't start it again before a reboot, and the LRM calls itself active without it (seen on PVE 9.2, with a
     watchdog that doesn't reset). Raises SiteError if the node doesn't respond.
     """
-    node = _node(observer, name)
+    node = observer.site.nodes[name]
     if not observer.site.cluster.proxmox:
         return False
     return not node.units.active(MUX, _read_deadline(observer)) and node.watchdog_has_clients(_read_deadline(observer))
@@ -456,7 +452,7 @@ def _read_deadline(observer: Observer) -> Deadline:
 
 
 def _pids(observer: Observer, name: str) -> frozenset[int]:
-    return _node(observer, name).pids(_read_deadline(observer))
+    return observer.site.nodes[name].pids(_read_deadline(observer))
 
 
 def _note_daemons(observer: Observer, name: str, unit: str, state: str) -> None:
@@ -474,7 +470,7 @@ def _preflight(observer: Observer, name: str) -> None:
 
     Records the watchdog's type, kernel.panic, the boot id and that the node responds, for comparison after the fault.
     """
-    node = _node(observer, name)
+    node = observer.site.nodes[name]
     view = observer.look()
     if view.manager is None:
         raise refusal(SITE_UNREADABLE, f"the HA manager cannot be asked, so nothing was broken: {view.trouble}")
@@ -509,14 +505,14 @@ def _preflight(observer: Observer, name: str) -> None:
 def _stays_silent(observer: Observer, name: str) -> bool:
     """Whether the node is silent, asked several times: a lost packet must not get it reset."""
     for _ in range(LOOKS):
-        if answers(observer, _node(observer, name)):
+        if answers(observer, observer.site.nodes[name]):
             return False
         observer.site.clock.sleep(1)
     return True
 
 
 def _answers_us(observer: Observer, name: str) -> Answer:
-    node = _node(observer, name)
+    node = observer.site.nodes[name]
     if _stays_silent(observer, name):
         return no(f"{name} is silent")
     observer.boot_id(node)

@@ -71,7 +71,7 @@ class GuestKilled(Fault):
         """Refuse unless the guest is started on that node, still has the planned process, and responds."""
         _require_started_on(observer, self.sid, self.node)
         try:
-            pid_now = guest_process.pid(_node(observer, self.node), self.sid)
+            pid_now = guest_process.pid(observer.site.nodes[self.node], self.sid)
         except SiteError as error:
             raise refusal(SITE_UNREADABLE, f"the process of {self.sid} is not to be seen: {error}") from error
         if pid_now != self.pid:
@@ -87,11 +87,11 @@ class GuestKilled(Fault):
         return DeadMan.on_every()
 
     def inject(self, observer: Observer) -> None:
-        _node(observer, self.node).act(observer.site.clock.deadline(READ), "kill", "-9", str(self.pid))
+        observer.site.nodes[self.node].act(observer.site.clock.deadline(READ), "kill", "-9", str(self.pid))
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the process is missing in the node's process table."""
-        if self.pid in _node(observer, self.node).pids():
+        if self.pid in observer.site.nodes[self.node].pids():
             return no(f"process {self.pid} of {self.sid} still runs on {self.node}")
         return yes(f"process {self.pid} of {self.sid} is gone on {self.node}")
 
@@ -182,7 +182,7 @@ class GuestMoved(Fault):
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let two nodes, if possible outside the target's room, restore the failback and move the guest home."""
-        nodes = sorted(observer.site.nodes, key=lambda node: node.room == _node(observer, self.target).room)
+        nodes = sorted(observer.site.nodes, key=lambda node: node.room == observer.site.nodes[self.target].room)
         script = [quote("ha-manager", "migrate", self.sid, self.home)]
         if self.failback:
             restore_failback = ("--delete", "failback") if self.failback == "default" else ("--failback", self.failback)
@@ -227,7 +227,7 @@ class GuestMoved(Fault):
             cluster = observer.site.cluster
             # A relocation restarts the guest. We use it only if the test's move was no live migration either
             # (``alive``), and the LRM's journal shows that its last task for the guest has failed.
-            cannot_migrate = not self.alive and HaRefusals().of(observer, _node(observer, row.node), [self.sid])
+            cannot_migrate = not self.alive and HaRefusals().of(observer, observer.site.nodes[row.node], [self.sid])
             move = cluster.relocate if cannot_migrate else cluster.migrate
             move(self.sid, self.home, observer.site.clock.deadline(READ))
         else:
@@ -294,7 +294,7 @@ class BridgeDown(Fault):
         if not self.places and not any(guest.sid == self.sid and guest.served_slowly for guest in observer.site.guests):
             raise RuledOut(f"no probe of {self.sid} asks a port or an application, so none would miss its network")
         _require_started_on(observer, self.sid, self.node)
-        cards = _cards(observer, self.node, self.sid)
+        cards = guest_process.cards(observer.site.nodes[self.node], self.sid)
         if not self.cards or set(self.cards) != set(cards):
             raise refusal(WRONG_TARGET, f"{self.sid} has no NIC on {self.node} that could be set down")
         if down := [card for card, up in cards.items() if not up]:
@@ -306,7 +306,7 @@ class BridgeDown(Fault):
 
     def inject(self, observer: Observer) -> None:
         for card in self.cards:
-            _node(observer, self.node).act(observer.site.clock.deadline(READ), *_set(card, "down"))
+            observer.site.nodes[self.node].act(observer.site.clock.deadline(READ), *_set(card, "down"))
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the guest no longer answers us."""
@@ -319,12 +319,16 @@ class BridgeDown(Fault):
         return yes(f"{self.sid} responds nowhere any more")
 
     def heal(self, observer: Observer) -> None:
-        for card in sorted(_cards(observer, self.node, self.sid)):
+        for card in sorted(guest_process.cards(observer.site.nodes[self.node], self.sid)):
             if card in self.cards:
-                _node(observer, self.node).act(observer.site.clock.deadline(READ), *_set(card, "up"))
+                observer.site.nodes[self.node].act(observer.site.clock.deadline(READ), *_set(card, "up"))
 
     def healed(self, observer: Observer) -> Answer:
-        down = [card for card, up in _cards(observer, self.node, self.sid).items() if not up and card in self.cards]
+        down = [
+            card
+            for card, up in guest_process.cards(observer.site.nodes[self.node], self.sid).items()
+            if not up and card in self.cards
+        ]
         return no(f"{', '.join(down)} of {self.sid} is down") if down else yes(f"no NIC of {self.sid} is down")
 
 
@@ -352,10 +356,6 @@ def _places(guest: Guest) -> tuple[tuple[str, int], ...]:
 
 def _reach_of_guest(sid: str) -> Reach:
     return Reach(frozenset(), costs_membership=False, guests=GuestLoss(down=frozenset({sid})))
-
-
-def _node(observer: Observer, name: str) -> Node:
-    return observer.site.nodes[name]
 
 
 def _require_started_on(observer: Observer, sid: str, node: str) -> None:
@@ -396,7 +396,7 @@ def _ask_to_run(observer: Observer, sid: str) -> None:
         trouble, wanted = "was stopped", "started"
     # HA has had its time to restart the guest by itself
     elif row.state == "started" and _seconds_waited(observer) > HA_TAKES:
-        running = sid in observer.processes(_node(observer, row.node)).ages
+        running = sid in observer.processes(observer.site.nodes[row.node]).ages
         starting = any(task.id == GuestId.of(sid).number for task in observer.site.cluster.running_tasks())
         if running or starting:
             return
@@ -439,13 +439,9 @@ def _runs(observer: Observer, sid: str, node: str | None = None) -> Answer:
         return no(f"{sid} is no HA service")
     if row.state != "started" or node not in (None, row.node):
         return no(f"{sid} is {row.state} on {row.node}")
-    if sid not in observer.processes(_node(observer, row.node)).ages:
+    if sid not in observer.processes(observer.site.nodes[row.node]).ages:
         return no(f"no process of {sid} on {row.node}")
     return yes(f"{sid} runs on {row.node}")
-
-
-def _cards(observer: Observer, node: str, sid: str) -> dict[str, bool]:
-    return guest_process.cards(_node(observer, node), sid)
 
 
 def _set(card: str, state: str) -> tuple[str, ...]:

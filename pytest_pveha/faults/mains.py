@@ -107,8 +107,11 @@ class MainsCut(Fault):
         return yes(answer.saw, None if left_cluster is None else (0, left_cluster[1]))
 
     def heal(self, observer: Observer) -> None:
-        outlets_on(observer, self.node, self._pdu(observer))
+        self.give_mains(observer)
         switch_on(observer, observer.site.nodes[self.node])
+
+    def give_mains(self, observer: Observer) -> None:
+        outlets_on(observer, self.node, self._pdu(observer))
 
     def healed(self, observer: Observer) -> Answer:
         return running_again(observer, [self.node])

@@ -361,8 +361,32 @@ def _deciding_device(run: FaultScenario, rest: Nodes) -> dict[str, Any]:
     return {"device": host, "port": port}
 
 
+class Filtered(Fault):
+    """A fault that leaves each node in the cluster, and consists of rules on each of ``nodes``."""
+
+    __slots__ = ()
+
+    family = "network"
+    spares_guests = True
+    danger = Danger.NETWORK
+    undo = Partition.undo
+
+    tag: str
+    nodes: tuple[str, ...]
+
+    def dead_man(self, observer: Observer, kept: str) -> DeadMan:
+        """Let each node remove its own rules."""
+        return DeadMan.on_every(*(Undo(name, rules.undo_script(self.tag)) for name in self.nodes))
+
+    def heal(self, observer: Observer) -> None:
+        remove_rules(observer, self.tag, self.nodes, ())
+
+    def healed(self, observer: Observer) -> Answer:
+        return none_left(observer, self.tag, self.nodes, ())
+
+
 @dataclass(frozen=True, slots=True)
-class LinkLoss(Fault):
+class LinkLoss(Filtered):
     """Cut one corosync link of some nodes, in both directions.
 
     Blast radius: nothing if another link carries the cluster. Undo: remove the rules; a reboot does, too.
@@ -370,11 +394,7 @@ class LinkLoss(Fault):
 
     kind = "link-loss"
     alert_topic = "link"
-    family = "network"
-    spares_guests = True
-    danger = Danger.NETWORK
     prerequisites = Prerequisites(programs=(PACKET_FILTER, SYSTEMD_RUN))
-    undo = Partition.undo
     takes = 160.0
     news = News(anywhere=LINK_LOST)
     hits = "nodes"
@@ -409,10 +429,6 @@ class LinkLoss(Fault):
                     f"without it the node would be cut off",
                 )
 
-    def dead_man(self, observer: Observer, kept: str) -> DeadMan:
-        """Let each node remove its own rules."""
-        return DeadMan.on_every(*(Undo(name, rules.undo_script(self.tag)) for name in self.nodes))
-
     def inject(self, observer: Observer) -> None:
         """Make each node drop the others' packets to this link's UDP port: that of link 0 plus the link's number."""
         for name in self.nodes:
@@ -430,12 +446,6 @@ class LinkLoss(Fault):
                 return no(f"{name} calls link {self.link} to node {', '.join(up)} connected")
         observer.look()
         return yes(f"link {self.link} of {', '.join(self.nodes)} is down")
-
-    def heal(self, observer: Observer) -> None:
-        remove_rules(observer, self.tag, self.nodes, ())
-
-    def healed(self, observer: Observer) -> Answer:
-        return none_left(observer, self.tag, self.nodes, ())
 
 
 @verb
@@ -456,7 +466,7 @@ def link_loss(faults: Faults, nodes: Nodes, link: int, *, at_most: str = "10 min
 
 
 @dataclass(frozen=True, slots=True)
-class QdeviceLoss(Fault):
+class QdeviceLoss(Filtered):
     """Cut every node off from the quorum device.
 
     Blast radius: the device's votes. Undo: remove the rules; a reboot does, too.
@@ -464,11 +474,7 @@ class QdeviceLoss(Fault):
 
     kind = "qdevice-loss"
     alert_topic = "quorum"
-    family = "network"
-    spares_guests = True
-    danger = Danger.NETWORK
     prerequisites = Prerequisites(programs=(PACKET_FILTER, SYSTEMD_RUN), on_every_node=True)
-    undo = Partition.undo
     takes = 210.0
     hits = "nodes"
 
@@ -485,10 +491,6 @@ class QdeviceLoss(Fault):
         check_device(self.host)
         check_free(observer, self.tag, self.nodes)
 
-    def dead_man(self, observer: Observer, kept: str) -> DeadMan:
-        """Let every node remove its own rules."""
-        return DeadMan.on_every(*(Undo(name, rules.undo_script(self.tag)) for name in self.nodes))
-
     def inject(self, observer: Observer) -> None:
         traffic = rules.TrafficFilter((self.host,), tcp=self.port)
         for name in self.nodes:
@@ -502,12 +504,6 @@ class QdeviceLoss(Fault):
                 return no(f"{name} is still connected to the quorum device")
         observer.look()
         return yes(f"{', '.join(self.nodes)} are not connected to {self.host}")
-
-    def heal(self, observer: Observer) -> None:
-        remove_rules(observer, self.tag, self.nodes, ())
-
-    def healed(self, observer: Observer) -> Answer:
-        return none_left(observer, self.tag, self.nodes, ())
 
 
 @verb

@@ -30,31 +30,20 @@ def is_vital(unit: str) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class ServiceStopped(Fault):
-    """Stop a daemon of one node in good order.
+class _ServiceFault(Fault):
+    """A fault of one systemd unit. Its undo starts the unit."""
 
-    Blast radius: what that daemon does. Without corosync or pve-cluster, a node with HA guests resets itself. Undo:
-    start the daemon; a reboot does, too.
-    """
-
-    kind = "service-stopped"
     family = "process"
     danger = Danger.ARMED
     prerequisites = Prerequisites(programs=(SYSTEMD_RUN,))
     effect = Effect.NONE
     undo = "on the node: systemctl start UNIT"
     takes = 240.0
-    news = News(on_victims=(*CUT_OFF, "daemon-failed"), anywhere=NODE_LOST, about_victims=FENCED)
 
     node: str
     unit: str
     pid: int
     """Its main process before the fault."""
-
-    @property
-    def reach(self) -> Reach:
-        takes_node = is_vital(self.unit)
-        return Reach(frozenset({self.node}) if takes_node else frozenset(), costs_membership=takes_node)
 
     def preflight(self, observer: Observer) -> None:
         """Refuse unless the unit runs, and is one that may be stopped."""
@@ -73,15 +62,6 @@ class ServiceStopped(Fault):
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         return DeadMan.on_every(Undo(self.node, (quote("systemctl", "start", self.unit),)))
 
-    def inject(self, observer: Observer) -> None:
-        observer.site.nodes[self.node].units.stop(self.unit, observer.site.clock.deadline(STOP))
-
-    def took_effect(self, observer: Observer) -> Answer:
-        """Whether the process is missing in the node's process table."""
-        if self.pid in observer.site.nodes[self.node].pids():
-            return no(f"process {self.pid} of {self.unit} still runs on {self.node}")
-        return yes(f"process {self.pid} of {self.unit} is gone on {self.node}")
-
     def heal(self, observer: Observer) -> None:
         observer.site.nodes[self.node].units.start(self.unit, observer.site.clock.deadline(STOP))
 
@@ -90,6 +70,32 @@ class ServiceStopped(Fault):
         if not node.units.active(self.unit):
             return no(f"{self.unit} on {self.node} is not active")
         return yes(f"{self.unit} on {self.node} is active")
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceStopped(_ServiceFault):
+    """Stop a daemon of one node in good order.
+
+    Blast radius: what that daemon does. Without corosync or pve-cluster, a node with HA guests resets itself. Undo:
+    start the daemon; a reboot does, too.
+    """
+
+    kind = "service-stopped"
+    news = News(on_victims=(*CUT_OFF, "daemon-failed"), anywhere=NODE_LOST, about_victims=FENCED)
+
+    @property
+    def reach(self) -> Reach:
+        takes_node = is_vital(self.unit)
+        return Reach(frozenset({self.node}) if takes_node else frozenset(), costs_membership=takes_node)
+
+    def inject(self, observer: Observer) -> None:
+        observer.site.nodes[self.node].units.stop(self.unit, observer.site.clock.deadline(STOP))
+
+    def took_effect(self, observer: Observer) -> Answer:
+        """Whether the process is missing in the node's process table."""
+        if self.pid in observer.site.nodes[self.node].pids():
+            return no(f"process {self.pid} of {self.unit} still runs on {self.node}")
+        return yes(f"process {self.pid} of {self.unit} is gone on {self.node}")
 
 
 @verb
@@ -104,7 +110,7 @@ RESTART = 150.0
 
 
 @dataclass(frozen=True, slots=True)
-class ServiceRestarted(Fault):
+class ServiceRestarted(_ServiceFault):
     """Restart a daemon of one node, as an update of its package does.
 
     Blast radius: what that daemon does, for seconds. Without corosync or pve-cluster the node may leave the membership.
@@ -113,17 +119,6 @@ class ServiceRestarted(Fault):
 
     kind = "service-restarted"
     is_routine = True
-    family = "process"
-    danger = Danger.ARMED
-    prerequisites = Prerequisites(programs=(SYSTEMD_RUN,))
-    effect = Effect.NONE
-    undo = "on the node: systemctl start UNIT"
-    takes = 240.0
-
-    node: str
-    unit: str
-    pid: int
-    """Its main process before the fault."""
 
     @property
     def reach(self) -> Reach:
@@ -135,12 +130,6 @@ class ServiceRestarted(Fault):
 
     def causes(self) -> News:
         return REJOINED if is_vital(self.unit) else self.news
-
-    def preflight(self, observer: Observer) -> None:
-        ServiceStopped(self.node, self.unit, self.pid).preflight(observer)
-
-    def dead_man(self, observer: Observer, kept: str) -> DeadMan:
-        return DeadMan.on_every(Undo(self.node, (quote("systemctl", "start", self.unit),)))
 
     def inject(self, observer: Observer) -> None:
         with observer.waiting():  # a daemon may take minutes to end
@@ -156,12 +145,6 @@ class ServiceRestarted(Fault):
         if new_pid not in running:
             return no(f"no process of {self.unit} runs on {self.node}")
         return yes(f"process {new_pid} of {self.unit} runs on {self.node} instead of {self.pid}")
-
-    def heal(self, observer: Observer) -> None:
-        observer.site.nodes[self.node].units.start(self.unit, observer.site.clock.deadline(STOP))
-
-    def healed(self, observer: Observer) -> Answer:
-        return ServiceStopped(self.node, self.unit, self.pid).healed(observer)
 
 
 @verb

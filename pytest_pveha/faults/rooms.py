@@ -8,7 +8,6 @@ from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from ipaddress import ip_address, ip_network
-from typing import Literal
 
 from pytest_pveha.clock import READ, Instant
 from pytest_pveha.errors import PartlyUndone, SiteError
@@ -20,18 +19,16 @@ from pytest_pveha.faults.mains import (
     dark_bmc,
     has_left,
     note_bmc,
-    outlets_on,
     switch_on,
 )
 from pytest_pveha.faults.network import (
+    Filtered,
     Partition,
     check_addresses,
     check_device,
     check_free,
     check_links,
     everybody,
-    none_left,
-    remove_rules,
 )
 from pytest_pveha.faults.news import BOOTS, FENCED, ISOLATED, LINK_LOST, POWER_LOST, News
 from pytest_pveha.faults.power import BMC, TWICE, PowerCut, rescuers, send_off, why_not_off
@@ -289,7 +286,7 @@ class FeedCut(Fault):
 
     def inject(self, observer: Observer) -> None:
         for name in self.nodes:
-            self._switch(observer, name, "off")
+            MainsCut(name).inject(observer)
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether each node and its BMC are silent, and each node left the membership."""
@@ -307,7 +304,7 @@ class FeedCut(Fault):
         return yes(f"{', '.join(self.nodes)} have no mains, nor their BMCs", (0, max(left_at)) if left_at else None)
 
     def heal(self, observer: Observer) -> None:
-        _do_all(partial(self._switch, observer, name, "on") for name in self.nodes)
+        _do_all(partial(MainsCut(name).give_mains, observer) for name in self.nodes)
         _do_all(partial(switch_on, observer, observer.site.nodes[name]) for name in self.nodes)
 
     def healed(self, observer: Observer) -> Answer:
@@ -316,15 +313,6 @@ class FeedCut(Fault):
     def _ask_bmcs(self, observer: Observer) -> dict[str, str]:
         """Return what each BMC says. Asks all at the same time, and watches the site while dead ones time out."""
         return ask_beside(observer, self.nodes, lambda name: note_bmc(observer, observer.site.nodes[name]), every=TWICE)
-
-    def _switch(self, observer: Observer, name: str, word: Literal["on", "off"]) -> None:
-        pdu = observer.site.nodes[name].pdu
-        if pdu is None:
-            raise SiteError(f"node {name} has no PDU in the inventory; add nodes.{name}.pdu")
-        if word == "on":
-            outlets_on(observer, name, pdu)
-        else:
-            pdu.switch(word)
 
 
 @verb
@@ -388,12 +376,7 @@ class RoomCut(Fault):
         return Reach(hit, sides=sides, site_wide=True, quorum=QuorumLoss(splits=True), act=Act(undone_by=self.brief))
 
     def preflight(self, observer: Observer) -> None:
-        addresses = dict(self.addresses)
-        for name in (*self.cut_off, *self.rest):
-            check_addresses(name, addresses.get(name, ()))
-        if self.device:
-            check_device(self.device)
-        check_free(observer, self.tag, (*self.cut_off, *self.rest))
+        replace(self._cut, device=self.device).preflight(observer)
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         return self._cut.dead_man(observer, kept)
@@ -469,7 +452,7 @@ def unshared(own: Mapping[str, frozenset[str]]) -> tuple[tuple[str, tuple[str, .
 
 
 @dataclass(frozen=True, slots=True)
-class SwitchLoss(Fault):
+class SwitchLoss(Filtered):
     """Drop what passes over one switch alone: between the nodes, and to BMCs and the quorum device behind it.
 
     Blast radius: nothing if other switches carry the cluster. Undo: remove the rules; a reboot does, too.
@@ -478,11 +461,7 @@ class SwitchLoss(Fault):
     kind = "switch-loss"
     stalls_ceph = True
     alert_topic = "link"
-    family = "network"
-    spares_guests = True
-    danger = Danger.NETWORK
     prerequisites = Prerequisites(programs=(PACKET_FILTER, SYSTEMD_RUN), on_every_node=True)
-    undo = Partition.undo
     takes = 180.0
     news = News(anywhere=LINK_LOST, any_nodes=True)
     hits = "switch"
@@ -525,10 +504,6 @@ class SwitchLoss(Fault):
         check_free(observer, self.tag, self.nodes)
         carried_elsewhere(observer, self.switch, self.nodes, self.links)
 
-    def dead_man(self, observer: Observer, kept: str) -> DeadMan:
-        """Let every node remove its own rules."""
-        return DeadMan.on_every(*(Undo(name, rules.undo_script(self.tag)) for name in self.nodes))
-
     def inject(self, observer: Observer) -> None:
         for name in self.nodes:
             deadline = observer.site.clock.deadline(READ)
@@ -566,12 +541,6 @@ class SwitchLoss(Fault):
         if self.device:
             lost.append("the quorum device")
         return yes(f"{', '.join(lost)} of {', '.join(self.nodes)} is down, as without {self.switch}")
-
-    def heal(self, observer: Observer) -> None:
-        remove_rules(observer, self.tag, self.nodes, ())
-
-    def healed(self, observer: Observer) -> Answer:
-        return none_left(observer, self.tag, self.nodes, ())
 
 
 @verb

@@ -44,23 +44,10 @@ POWER_MANAGEMENT = "Sys.PowerMgmt"
 
 
 @dataclass(frozen=True, slots=True)
-class CleanReboot(Fault):
-    """Reboot a node in good order, as after an update.
+class _Shutdown(Fault):
+    """A node goes down in good order, and its guests do what the shutdown policy says."""
 
-    Blast radius: the node, and its guests as the shutdown policy says. Undo: none, because the node returns by itself.
-    """
-
-    kind = "clean-reboot"
     family = "maintenance"
-    danger = Danger.MAINTENANCE
-    prerequisites = Prerequisites(privileges=(POWER_MANAGEMENT,))
-    effect = Effect.REBOOT
-    undo = (
-        "wait until the node is back, or switch it on if it is off; if a guest keeps it from going down: "
-        "ha-manager set SID --state stopped"
-    )
-    takes = 300.0
-    news = News(on_victims=(*BOOTS, "container-killed"), anywhere=("token-late", "link-down"))
 
     node: str
     boot_id: str
@@ -70,27 +57,8 @@ class CleanReboot(Fault):
     def reach(self) -> Reach:
         return Reach(frozenset({self.node}), act=Act(privileges=frozenset({(f"/nodes/{self.node}", POWER_MANAGEMENT)})))
 
-    def preflight(self, observer: Observer) -> None:
-        _ready(observer, self.node)
-
-    def dead_man(self, observer: Observer, kept: str) -> DeadMan:
-        """Arm nothing: the node returns by itself."""
-        return DeadMan.on_every()
-
-    def inject(self, observer: Observer) -> None:
-        observer.site.cluster.go_down(self.node, "reboot", observer.site.clock.deadline(READ))
-
     def took_effect(self, observer: Observer) -> Answer:
         return _going_down(observer, self.node, self.boot_id)
-
-    def is_under_way(self, observer: Observer) -> bool:
-        """Whether the node has yet to go down."""
-        if not _is_member(observer, self.node) or observer.last(f"boot_id/{self.node}") not in (None, self.boot_id):
-            return False
-        return observer.boot_id(observer.site.nodes[self.node]) == self.boot_id
-
-    def heal(self, observer: Observer) -> None:
-        """Do nothing: a shutdown can't be cancelled."""
 
     def healing_marks(self, observer: Observer) -> Iterable[Hashable]:
         return migrations(observer)
@@ -102,6 +70,44 @@ class CleanReboot(Fault):
         return _back(observer, self.node)
 
 
+@dataclass(frozen=True, slots=True)
+class CleanReboot(_Shutdown):
+    """Reboot a node in good order, as after an update.
+
+    Blast radius: the node, and its guests as the shutdown policy says. Undo: none, because the node returns by itself.
+    """
+
+    kind = "clean-reboot"
+    danger = Danger.MAINTENANCE
+    prerequisites = Prerequisites(privileges=(POWER_MANAGEMENT,))
+    effect = Effect.REBOOT
+    undo = (
+        "wait until the node is back, or switch it on if it is off; if a guest keeps it from going down: "
+        "ha-manager set SID --state stopped"
+    )
+    takes = 300.0
+    news = News(on_victims=(*BOOTS, "container-killed"), anywhere=("token-late", "link-down"))
+
+    def preflight(self, observer: Observer) -> None:
+        _ready(observer, self.node)
+
+    def dead_man(self, observer: Observer, kept: str) -> DeadMan:
+        """Arm nothing: the node returns by itself."""
+        return DeadMan.on_every()
+
+    def inject(self, observer: Observer) -> None:
+        observer.site.cluster.go_down(self.node, "reboot", observer.site.clock.deadline(READ))
+
+    def is_under_way(self, observer: Observer) -> bool:
+        """Whether the node has yet to go down."""
+        if not _is_member(observer, self.node) or observer.last(f"boot_id/{self.node}") not in (None, self.boot_id):
+            return False
+        return observer.boot_id(observer.site.nodes[self.node]) == self.boot_id
+
+    def heal(self, observer: Observer) -> None:
+        """Do nothing: a shutdown can't be cancelled."""
+
+
 @verb
 def clean_reboot(faults: Faults, victim: Node, *, at_most: str = "45 min") -> Broken:
     """Tell the node to reboot in good order. At the end, wait until it is back."""
@@ -110,28 +116,19 @@ def clean_reboot(faults: Faults, victim: Node, *, at_most: str = "45 min") -> Br
 
 
 @dataclass(frozen=True, slots=True)
-class CleanPowerOff(Fault):
+class CleanPowerOff(_Shutdown):
     """Power a node off in good order, as before work on its hardware.
 
     Blast radius: the node, and its guests as the shutdown policy says. Undo: switch it on at its BMC.
     """
 
     kind = "clean-power-off"
-    family = "maintenance"
     danger = Danger.POWER
     prerequisites = Prerequisites(privileges=(POWER_MANAGEMENT,), switched=at_its_bmc)
     effect = Effect.POWER_OFF
     undo = "power the node on at its BMC, once it is off: ipmitool … chassis power on"
     takes = 420.0
     news = POWER_LOST
-
-    node: str
-    boot_id: str
-    """The boot before the fault."""
-
-    @property
-    def reach(self) -> Reach:
-        return Reach(frozenset({self.node}), act=Act(privileges=frozenset({(f"/nodes/{self.node}", POWER_MANAGEMENT)})))
 
     def preflight(self, observer: Observer) -> None:
         PowerCut(self.node).preflight(observer)  # the BMC must be able to switch it on again
@@ -144,24 +141,12 @@ class CleanPowerOff(Fault):
     def inject(self, observer: Observer) -> None:
         observer.site.cluster.go_down(self.node, "shutdown", observer.site.clock.deadline(READ))
 
-    def took_effect(self, observer: Observer) -> Answer:
-        return _going_down(observer, self.node, self.boot_id)
-
     def is_under_way(self, observer: Observer) -> bool:
         return _is_member(observer, self.node)
 
     def heal(self, observer: Observer) -> None:
         # changes nothing while the chassis is still on; the session repeats it until the node is back
         PowerCut(self.node).heal(observer)
-
-    def healing_marks(self, observer: Observer) -> Iterable[Hashable]:
-        return migrations(observer)
-
-    def heal_stalled(self, observer: Observer) -> None:
-        _stop_blocking_services(observer, self.node)
-
-    def healed(self, observer: Observer) -> Answer:
-        return _back(observer, self.node)
 
 
 @verb
