@@ -135,3 +135,12 @@ def _link(draft: Path, path: Path) -> None:
         if error.errno not in (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS) or os.path.lexists(path):
             raise
         draft.rename(path)  # the file system has no hard links
+
+
+def sync_folder(folder: Path) -> None:
+    """Sync the folder, so that the names of its files survive a crash."""
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

@@ -94,7 +94,7 @@ def from_facts(facts: Mapping[str, Any], path: Path, sha256: str, drills: Mappin
         sha256: the checksum of the whole inventory.
         drills: as ``InventoryFile.sealed_drills``.
     """
-    document = Document(path, sha256, _with_tuples(facts))
+    document = Document(path, sha256, with_tuples(facts))
     model = Inventory.model_validate(document.data)
     return InventoryFile(path, sha256, model, document, sealed_drills=drills).with_found(None)
 
@@ -111,8 +111,8 @@ def _kept(value: Any, kept: Any) -> Any:
     return {key: _kept(value[key], kept[key]) for key in value if key in kept}
 
 
-def _with_tuples(value: Any) -> Any:
+def with_tuples(value: Any) -> Any:
     """Return JSON data with tuples for its lists, as the models want it."""
     if isinstance(value, Mapping):
-        return {key: _with_tuples(entry) for key, entry in value.items()}
-    return tuple(map(_with_tuples, value)) if isinstance(value, list) else value
+        return {key: with_tuples(entry) for key, entry in value.items()}
+    return tuple(map(with_tuples, value)) if isinstance(value, list) else value

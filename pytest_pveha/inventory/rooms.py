@@ -18,8 +18,10 @@ def room_count(inventory: InventoryFile) -> int:
 
     Returns 0 if each node has a room of its own, or if a node names no room.
     """
-    rooms = by_room(inventory)
-    if None in rooms or all(len(nodes) == 1 for nodes in rooms.values()):
+    rooms = rooms_of(inventory)
+    if any(node.room is None for node in inventory.model.nodes.values()) or all(
+        len(nodes) == 1 for nodes in rooms.values()
+    ):
         return 0
     return len(rooms) - bool(has_tiebreaker_node(inventory))
 
@@ -28,17 +30,18 @@ def stretched_rooms(inventory: InventoryFile) -> dict[str, list[str]]:
     """Return the nodes of each room; empty unless the loss of a room differs from that of a node or of the site."""
     if room_count(inventory) < 2:
         return {}
-    return {room: nodes for room, nodes in by_room(inventory).items() if room is not None}
+    return rooms_of(inventory)
 
 
-def by_room(inventory: InventoryFile) -> dict[str | None, list[str]]:
-    rooms: dict[str | None, list[str]] = {}
+def rooms_of(inventory: InventoryFile) -> dict[str, list[str]]:
+    """Return the nodes of each room that the inventory names."""
+    rooms: dict[str, list[str]] = {}
     for name, node in inventory.model.nodes.items():
-        rooms.setdefault(node.room, []).append(name)
+        if node.room:
+            rooms.setdefault(node.room, []).append(name)
     return rooms
 
 
 def has_tiebreaker_node(inventory: InventoryFile) -> bool:
     """Return whether a node that stands alone in a third room is the tiebreaker."""
-    named = {room: nodes for room, nodes in by_room(inventory).items() if room is not None}
-    return inventory.model.quorum_device is None and bool(third_room(named))
+    return inventory.model.quorum_device is None and bool(third_room(rooms_of(inventory)))

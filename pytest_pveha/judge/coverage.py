@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import datetime
 from typing import Final
 
 from pytest_pveha.judge.records import FaultRecord, RunFacts, TestFacts, mapping
@@ -17,6 +16,7 @@ from pytest_pveha.judge.stored_verdict import CoverageCell, CoverageMap, Uncount
 from pytest_pveha.judge.watched_update import reboots
 from pytest_pveha.logbook.kinds import EarlierProof, HistoryLine
 from pytest_pveha.logbook.shape import Shape, model
+from pytest_pveha.terms.durations import elapsed
 from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.updates import CLEAN
 from pytest_pveha.terms.verdicts import WORST_FIRST, worst
@@ -150,7 +150,5 @@ def earlier_proofs(facts: RunFacts) -> list[Proof]:
 
 def _age(at: str, now: str) -> float | None:
     """Return the seconds from ``at`` to ``now``; None if one of them is no time with a zone."""
-    try:
-        return max(0.0, (datetime.fromisoformat(now) - datetime.fromisoformat(at)).total_seconds())
-    except (ValueError, TypeError):
-        return None
+    seconds = elapsed(at, now)
+    return None if seconds is None else max(0.0, seconds)

@@ -94,7 +94,7 @@ def shared(sides: Sequence[Sequence[ValuePeriod]], *, surely: bool) -> int:
     """
 
     def spans_of(side: Sequence[ValuePeriod]) -> list[Span]:
-        return _union(spell.surely if surely else spell.possibly for spell in side)
+        return union(spell.surely if surely else spell.possibly for spell in side)
 
     first, second = map(spans_of, sides)
     total = 0
@@ -103,7 +103,7 @@ def shared(sides: Sequence[Sequence[ValuePeriod]], *, surely: bool) -> int:
     return total
 
 
-def _union(spans: Iterable[Span]) -> list[Span]:
+def union(spans: Iterable[Span]) -> list[Span]:
     """Return the spans in order, with those that touch each other merged and the empty ones left out."""
     merged: list[Span] = []
     for begin, end in sorted(spans):

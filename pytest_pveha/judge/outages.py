@@ -14,7 +14,7 @@ from itertools import chain, pairwise, zip_longest
 from typing import Final
 
 from pytest_pveha.judge.blind_spots import THROUGH_ITS_NODE
-from pytest_pveha.judge.intervals import Span, ValuePeriod, touches
+from pytest_pveha.judge.intervals import Span, ValuePeriod, touches, union
 from pytest_pveha.judge.records import SECOND, TestFacts, known
 from pytest_pveha.logbook.kinds import NEVER, Samples
 from pytest_pveha.terms.placement import seen_name
@@ -315,9 +315,4 @@ def readdressed(test: TestFacts, sid: str, outage: tuple[int, int]) -> bool:
 
 def covered_time(spans: Sequence[tuple[int, int]]) -> int:
     """Return how much time (ns) the spans cover together."""
-    total, reached = 0, None
-    for start, end in sorted(spans):
-        begin = start if reached is None else max(start, reached)
-        total += max(0, end - begin)
-        reached = end if reached is None else max(reached, end)
-    return total
+    return sum(end - begin for begin, end in union(spans))

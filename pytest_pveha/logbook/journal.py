@@ -35,7 +35,7 @@ from pytest_pveha.errors import EvidenceError, SiteBusy, Unrecorded
 from pytest_pveha.logbook.kinds import KINDS, LineData, Note, RunOpen
 from pytest_pveha.logbook.kinds import Write as Write
 from pytest_pveha.logbook.rules import RULES
-from pytest_pveha.whole_files import LARGEST
+from pytest_pveha.whole_files import LARGEST, sync_folder
 
 log = logging.getLogger(__name__)
 
@@ -128,7 +128,7 @@ class Journal:
         except OSError as error:
             raise Unrecorded(f"{path}: cannot create the journal: {error.strerror}") from error
         self._take_file(path, clock, by, descriptor)
-        _sync_directory(path.parent)
+        sync_folder(path.parent)
 
     def _take_file(self, path: Path, clock: Clock, by: str | None, descriptor: int) -> None:
         """Initialise the writer for an open file, and lock the file. Raises SiteBusy if there is another writer."""
@@ -232,7 +232,7 @@ class Journal:
                 file.write(torn)
                 file.flush()
                 os.fsync(file.fileno())
-            _sync_directory(self.path.parent)
+            sync_folder(self.path.parent)
             return aside.name
 
     def write(self, kind: str, data: Mapping[str, Any], test: str | None = None) -> Line:
@@ -512,12 +512,3 @@ def _utc_ns(text: str) -> int:
 
 def _refuse(path: Path, number: int, what: str) -> NoReturn:
     raise EvidenceError(f"{path}:{number}: {what}") from None
-
-
-def _sync_directory(directory: Path) -> None:
-    """Sync the directory, so that a new file's name survives a crash."""
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -29,6 +29,7 @@ from pytest_pveha.logbook.kinds import (
 from pytest_pveha.logbook.private import private_directory
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.move_harm import LEFT_DOWN
+from pytest_pveha.whole_files import sync_folder
 
 _STATES: Final = {
     FaultInject.KIND: "injected",
@@ -148,7 +149,7 @@ class OpenRuns:
                 file.flush()
                 os.fsync(file.fileno())
             fresh.replace(entry)
-            self._sync()
+            sync_folder(self.state_dir)
         except OSError as error:
             raise Unrecorded(
                 f"{self.state_dir}: cannot register the run ({error.strerror}), so it may break nothing: make the "
@@ -159,7 +160,7 @@ class OpenRuns:
         """Remove this run from the register: it has no open faults. Idempotent."""
         with contextlib.suppress(FileNotFoundError):
             self._entry(run_dir).unlink()
-            self._sync()
+            sync_folder(self.state_dir)
 
     def list(self) -> list[Path]:
         """Return the sorted paths of the registered run folders. A folder may have been deleted."""
@@ -170,13 +171,6 @@ class OpenRuns:
     def _entry(self, run_dir: Path) -> Path:
         name = hashlib.sha256(os.fsencode(run_dir.resolve())).hexdigest()[:16]
         return self.state_dir / f"{name}.json"
-
-    def _sync(self) -> None:
-        descriptor = os.open(self.state_dir, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
 
 
 def open_runs(site: str, environ: Mapping[str, str]) -> OpenRuns:

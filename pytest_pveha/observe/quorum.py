@@ -12,6 +12,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.observe import limits
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, not_there, yes
 from pytest_pveha.observe.condition import Condition, expectation
+from pytest_pveha.observe.life import booted_anew
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.finding import Premise
@@ -86,8 +87,8 @@ def refuses_writes(nodes: Nodes) -> Condition:
             try:
                 refusal = corosync.write_refused(node, PROBE)
             except SiteError:
-                observer.boot_id(node, GLANCE)  # records the id that _new_boot compares
-                if _new_boot(observer, node, _began(observer)):
+                observer.boot_id(node, GLANCE)  # records the id that booted_anew compares
+                if booted_anew(observer, node):
                     continue  # it was reset and has no /etc/pve yet; the test's claims judge that reset
                 raise
             if refusal is None:
@@ -108,18 +109,17 @@ def reset(nodes: Nodes) -> Condition:
 
     def ask(observer: Observer) -> Answer:
         observer.look()
-        began = _began(observer)
         overdue = observer.site.clock.now().mono - observer.incident.broken_at > NEVER_RESET * SECOND
         waiting = []
         for node in nodes:
-            if _new_boot(observer, node, began):
+            if booted_anew(observer, node):
                 continue
             try:
-                observer.boot_id(node, GLANCE)  # records the id that _new_boot compares
+                observer.boot_id(node, GLANCE)  # records the id that booted_anew compares
             except SiteError:
                 waiting.append(f"{node.name} is silent")
                 continue
-            if not _new_boot(observer, node, began):
+            if not booted_anew(observer, node):
                 waiting.append(f"{node.name} hasn't rebooted")
                 if overdue and not corosync.quorum(node).quorate:  # its watchdog should have reset it long ago
                     return never(waiting[-1])
@@ -133,21 +133,6 @@ def reset(nodes: Nodes) -> Condition:
         limit=limits.after_boot(nodes, ha_timers.RESET),
         patient=True,
     )
-
-
-def _began(observer: Observer) -> int:
-    """Return when the incident began (mono ns)."""
-    now = observer.site.clock.now()
-    return now.mono - round(now.utc - observer.incident.since * SECOND)
-
-
-def _new_boot(observer: Observer, node: Node, began: int) -> bool:
-    """Return whether the node's recorded boot id has changed since ``began`` (mono ns). Sends no request."""
-    change = observer.change(f"boot_id/{node.name}")
-    if change is None:
-        return False
-    _, first_seen = change
-    return first_seen >= began
 
 
 def _watchdog_remark(observer: Observer, node: Node) -> str:

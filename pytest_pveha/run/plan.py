@@ -22,6 +22,7 @@ from pytest_pveha.faults.shell_fault import commands_of
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, consent_refusals, grants, node_digest
 from pytest_pveha.inventory.people import Consent
+from pytest_pveha.inventory.rooms import rooms_of
 from pytest_pveha.logbook.kinds import GuestOutlook
 from pytest_pveha.observe.failover.model import running_guests
 from pytest_pveha.observe.state.snapshot import Snapshot
@@ -372,15 +373,6 @@ def _guest_or_its_node(scene: PlanScene, footprint: Footprint) -> str | None:
         return footprint.guest
     guest = scene.guest(footprint.guest)
     return None if guest is None else guest.node
-
-
-def rooms_of(inventory: InventoryFile) -> dict[str, list[str]]:
-    """Return the nodes of each room that the inventory names."""
-    rooms: dict[str, list[str]] = {}
-    for name, node in inventory.model.nodes.items():
-        if node.room:
-            rooms.setdefault(node.room, []).append(name)
-    return rooms
 
 
 def permitted(inventory: InventoryFile, sid: str) -> bool:

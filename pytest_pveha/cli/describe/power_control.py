@@ -13,6 +13,7 @@ from pydantic import ValidationError
 from pytest_pveha.cli.describe.draft import Draft, Machine
 from pytest_pveha.cli.describe.people import Person
 from pytest_pveha.cli.describe.yaml_text import in_line
+from pytest_pveha.inventory.facts import with_tuples
 from pytest_pveha.inventory.hardware import Node
 
 AGENTS: Mapping[str, tuple[str, ...]] = {
@@ -107,7 +108,7 @@ def _ask_for_choice(machines: Mapping[str, Machine], person: Person, bmc_login: 
         try:
             blocks = ask_details(machines, person)
             for block in blocks.values():
-                Node.model_validate(_strict(block))  # raises if the answers give no valid node
+                Node.model_validate(with_tuples(block))  # raises if the answers give no valid node
         except ValidationError as error:
             first = error.errors()[0]
             person.say(f"That can't be used: {'.'.join(map(str, first['loc']))}: {first['msg']}")
@@ -116,13 +117,6 @@ def _ask_for_choice(machines: Mapping[str, Machine], person: Person, bmc_login: 
         else:
             return blocks
     return None
-
-
-def _strict(value: Any) -> Any:
-    """Return the data with tuples for lists, as the inventory's models take it."""
-    if isinstance(value, Mapping):
-        return {key: _strict(item) for key, item in value.items()}
-    return tuple(value) if isinstance(value, list) else value
 
 
 def _agent(machines: Mapping[str, Machine], person: Person) -> Blocks:

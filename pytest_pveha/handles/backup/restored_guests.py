@@ -22,6 +22,7 @@ from typing import Any
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.backup.backups import Backup
+from pytest_pveha.handles.cluster.cluster import guest_path
 from pytest_pveha.handles.json_reply import JsonObject, an_object, kind, some_rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, all_of, ignoring_errors, piped, quote
@@ -107,7 +108,7 @@ class RestoredGuests:
 
         Includes a container's settings for LXC itself (``lxc.…``), which the API returns as a list of pairs.
         """
-        path = _path(sid, node, "config")
+        path = guest_path(sid, node, "config")
         try:
             config = an_object(self._api.get(path, deadline=deadline).value, f"GET {path}")
         except ProtocolError as error:
@@ -172,12 +173,12 @@ class RestoredGuests:
 
     def start(self, sid: str, node: str, deadline: Deadline) -> str:
         """Start the guest; return the task."""
-        path = _path(sid, node, "status", "start")
+        path = guest_path(sid, node, "status", "start")
         return _upid(self._api.post(path, deadline=deadline).value, f"POST {path}")
 
     def stop(self, sid: str, node: str, deadline: Deadline) -> str:
         """Stop the guest at once; return the task."""
-        path = _path(sid, node, "status", "stop")
+        path = guest_path(sid, node, "status", "stop")
         return _upid(self._api.post(path, deadline=deadline).value, f"POST {path}")
 
     def stop_task(self, upid: str, node: str, deadline: Deadline) -> None:
@@ -189,7 +190,7 @@ class RestoredGuests:
 
         Without ``purge``, which rewrites the cluster's backup jobs.
         """
-        path = _path(sid, node)
+        path = guest_path(sid, node)
         return _upid(self._api.delete(path, deadline=deadline).value, f"DELETE {path}")
 
     def forget(self, sid: str, node: Node, keys: Iterable[str], deadline: Deadline) -> None:
@@ -252,11 +253,6 @@ def _end_of_upid(sid: str, user: str) -> str:
 
 def _tool(sid: str) -> str:
     return "qm" if GuestId.of(sid).is_vm else "pct"
-
-
-def _path(sid: str, node: str, *below: str) -> str:
-    guest = GuestId.of(sid)
-    return api_path("nodes", node, guest.api_type, guest.number, *below)
 
 
 def _for_lxc(config: JsonObject) -> dict[str, str]:

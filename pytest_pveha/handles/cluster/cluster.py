@@ -531,7 +531,7 @@ class Cluster:
 
     def guest_state(self, sid: str, node: str, deadline: Deadline | None = None) -> GuestState:
         """Return the guest's state, as its own node sees it now (qemu-server, API2/Qemu.pm, vm_status)."""
-        row = self._object(_guest_path(sid, node, "status", "current"), deadline)
+        row = self._object(guest_path(sid, node, "status", "current"), deadline)
         qemu_state = row.word("qmpstatus", "")
         status = qemu_state if qemu_state in ("paused", "io-error") else row.word("status")
         return GuestState(status, row.count("uptime", 0), row.truth("agent", False), row.count("pid", 0))
@@ -547,7 +547,7 @@ class Cluster:
 
     def starts_at_boot(self, sid: str, node: str, deadline: Deadline | None = None) -> bool:
         """Return whether the guest has ``onboot``."""
-        return self._object(_guest_path(sid, node, "config"), deadline).truth("onboot", False)
+        return self._object(guest_path(sid, node, "config"), deadline).truth("onboot", False)
 
     def guest_identities(self, deadline: Callable[[], Deadline], guests: Mapping[str, GuestRow]) -> dict[str, str]:
         """Return the guest that owns each MAC address and SMBIOS UUID. The keys are in lower case.
@@ -556,7 +556,7 @@ class Cluster:
         """
 
         def read_config(sid: str) -> JsonObject:
-            return self._object(_guest_path(sid, guests[sid].node, "config"), deadline())
+            return self._object(guest_path(sid, guests[sid].node, "config"), deadline())
 
         owners = {}
         for sid, config in in_parallel(guests, read_config).items():
@@ -566,7 +566,7 @@ class Cluster:
 
     def guest_addresses(self, sid: str, node: str, deadline: Deadline | None = None) -> frozenset[str]:
         """Return the MAC and IP addresses in the configuration of a guest of that node."""
-        config = self._object(_guest_path(sid, node, "config"), deadline)
+        config = self._object(guest_path(sid, node, "config"), deadline)
         return services.configured(config.texts(without=("lxc", "pending")))
 
     def reported_addresses(self, sid: str, node: str, deadline: Deadline | None = None) -> frozenset[str]:
@@ -584,7 +584,7 @@ class Cluster:
         ``blockstat`` is QMP's query-blockstats; the guest got an error for each of these (qemu-server, vmstatus).
         ProtocolError if the count is missing: the VM isn't running, or its QEMU doesn't answer.
         """
-        status = self._object(_guest_path(sid, node, "status", "current"), deadline)
+        status = self._object(guest_path(sid, node, "status", "current"), deadline)
         if "blockstat" not in status.values:
             raise ProtocolError(f"{status.where}: no blockstat, so the failed requests of {sid} are unknown")
         return vm_counts.failed_requests(status)
@@ -602,19 +602,19 @@ class Cluster:
         """Return the disks, media and devices of a guest whose configuration is on that node."""
 
         def read() -> Hardware:
-            config = self._object(_guest_path(sid, node, "config"), deadline)
+            config = self._object(guest_path(sid, node, "config"), deadline)
             return hardware(config.texts(without=("lxc", "pending")), config.pairs("lxc"))
 
         return once_per_pass((self._api, hardware, sid, node), read)
 
     def running_hardware(self, sid: str, node: str, deadline: Deadline | None = None) -> Hardware:
         """Return the guest's ``hardware`` without its pending changes."""
-        config = self._object(_guest_path(sid, node, "config"), deadline, current="1")
+        config = self._object(guest_path(sid, node, "config"), deadline, current="1")
         return hardware(config.texts(without=("lxc", "pending")), config.pairs("lxc"))
 
     def running_machine(self, sid: str, node: str, deadline: Deadline | None = None) -> str:
         """Return a running VM's machine type as ``machines`` spells it; empty if its QEMU doesn't tell."""
-        status = self._object(_guest_path(sid, node, "status", "current"), deadline)
+        status = self._object(guest_path(sid, node, "status", "current"), deadline)
         return status.word("running-machine", "").removesuffix("+pve0")
 
     def preconditions(self, sid: str, node: str, deadline: Deadline | None = None) -> Preconditions:
@@ -623,7 +623,7 @@ class Cluster:
         Proxmox refuses it without VM.Migrate, while the guest is locked, and for containers before pve-container 6.0.8.
         """
         try:
-            return preconditions.parse(self._object(_guest_path(sid, node, "migrate"), deadline))
+            return preconditions.parse(self._object(guest_path(sid, node, "migrate"), deadline))
         except AuthRefused:
             return Preconditions()
         except ProtocolError as error:
@@ -638,7 +638,7 @@ class Cluster:
     def pending(self, sid: str, node: str, deadline: Deadline | None = None) -> tuple[str, ...]:
         """Return the settings of a guest that its next start changes or deletes (pve-guest-common, GuestHelpers.pm)."""
         keys = []
-        for row in self._rows(_guest_path(sid, node, "pending"), deadline):
+        for row in self._rows(guest_path(sid, node, "pending"), deadline):
             if "pending" in row.values or row.count("delete", 0):
                 keys.append(row.word("key"))
         return tuple(sorted(keys))
@@ -675,7 +675,7 @@ class Cluster:
             params = {"online": "1", "with-local-disks": "1"}
             if self._keeps_conntrack(sid, node, target):
                 params["with-conntrack-state"] = "1"
-        self._api.post(_guest_path(sid, node, "migrate"), deadline=deadline, target=target, **params)
+        self._api.post(guest_path(sid, node, "migrate"), deadline=deadline, target=target, **params)
 
     def _keeps_conntrack(self, sid: str, node: str, target: str) -> bool:
         """Return whether both nodes can hand the firewall's connections over (pve-manager 9.2, window/Migrate.js)."""
@@ -683,7 +683,7 @@ class Cluster:
             on_target = self._object(api_path("nodes", target, "capabilities", "qemu", "migration"), None)
             if not on_target.truth("has-dbus-vmstate", False):
                 return False
-            on_source = self._object(_guest_path(sid, node, "migrate"), None)
+            on_source = self._object(guest_path(sid, node, "migrate"), None)
             return on_source.truth("has-dbus-vmstate", False)
         except (ProtocolError, AuthRefused):  # version 8 lacks the feature
             return False
@@ -704,7 +704,7 @@ class Cluster:
 
     def start(self, sid: str, node: str, deadline: Deadline) -> str:
         """Ask for a guest's start; return the id of the task."""
-        path = _guest_path(sid, node, "status", "start")
+        path = guest_path(sid, node, "status", "start")
         task = self._api.post(path, deadline=deadline).value
         if not isinstance(task, str):
             raise ProtocolError(f"POST {path}: expected the id of a task, got {kind(task)}; whether it runs is unknown")
@@ -713,7 +713,7 @@ class Cluster:
     def shut_down(self, sid: str, node: str, deadline: Deadline, within: float = 0.0) -> None:
         """Ask a guest to power itself off. If it doesn't, the task fails and the guest runs on."""
         patience = {"timeout": f"{within:.0f}"} if within else {}
-        self._api.post(_guest_path(sid, node, "status", "shutdown"), deadline=deadline, **patience)
+        self._api.post(guest_path(sid, node, "status", "shutdown"), deadline=deadline, **patience)
 
     # --- reading replies -------------------------------------------------------------------------------------------
 
@@ -757,10 +757,10 @@ def _parse_wanted(reply: Reply, request: str) -> dict[str, str]:
 def _cards_path(sid: str, node: str) -> str:
     """Return the API path that lists a running guest's NICs. A VM needs its guest agent for that."""
     below = ("agent", "network-get-interfaces") if GuestId.of(sid).is_vm else ("interfaces",)
-    return _guest_path(sid, node, *below)
+    return guest_path(sid, node, *below)
 
 
-def _guest_path(sid: str, node: str, *below: str) -> str:
+def guest_path(sid: str, node: str, *below: str) -> str:
     """Return the guest's path in the API. Quoting keeps the node's name, which comes from the site, in its segment."""
     guest = GuestId.of(sid)
     return api_path("nodes", node, guest.api_type, guest.number, *below)

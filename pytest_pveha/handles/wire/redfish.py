@@ -699,28 +699,19 @@ class _Service:
         return str(path)
 
     def _part(self, document: _Document, key: str) -> _Document:
-        value = document.get(key)
-        if value is None:
-            return {}
-        if not isinstance(value, dict):
-            raise self._invalid(key, value)
-        return value
+        return self._value(document, key, dict) or {}
 
     def _list(self, document: _Document, key: str) -> list[Any]:
-        value = document.get(key)
-        if value is None:
-            return []
-        if not isinstance(value, list):
-            raise self._invalid(key, value)
-        return value
+        return self._value(document, key, list) or []
 
     def _text(self, document: _Document, key: str) -> str | None:
+        return self._value(document, key, str)
+
+    def _value(self, document: _Document, key: str, expected: type[_T]) -> _T | None:
         value = document.get(key)
-        if value is None:
-            return None
-        if not isinstance(value, str):
+        if value is not None and not isinstance(value, expected):
             raise self._invalid(key, value)
-        return str(value)
+        return value
 
     def _invalid(self, where: str, value: Any) -> ProtocolError:
         shown = redaction.scrub(repr(value))[:80]

@@ -23,7 +23,7 @@ from pytest_pveha.terms.sealed import INCIDENT as INCIDENT
 from pytest_pveha.terms.sealed import JOURNAL
 from pytest_pveha.terms.sealed import MANIFEST as MANIFEST
 from pytest_pveha.terms.sealed import RECORD as RECORD
-from pytest_pveha.whole_files import write_whole
+from pytest_pveha.whole_files import sync_folder, write_whole
 
 SIGNATURE = "MANIFEST.sig"
 ALLOWED_SIGNERS = "allowed_signers"
@@ -227,11 +227,7 @@ def is_plain_file(path: Path) -> bool:
 def write_durably(path: Path, content: str | bytes) -> None:
     """Write the file, and sync it and its directory to the disk. An existing file or link is replaced."""
     write_whole(path, content if isinstance(content, bytes) else content.encode(), of_seal=path.name in UNLISTED)
-    folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(folder)
-    finally:
-        os.close(folder)
+    sync_folder(path.parent)
 
 
 def _walk(run_dir: Path) -> tuple[list[str], list[SealFinding]]:

@@ -8,11 +8,11 @@ from functools import cached_property
 
 from pytest_pveha.clock import READ
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.cluster.resources import GuestRow
 from pytest_pveha.handles.network import services
 from pytest_pveha.handles.network.link_latency import echoes
 from pytest_pveha.handles.network.port_probe import address_of
 from pytest_pveha.handles.site import Site
+from pytest_pveha.observe.site_facts.needed_services import addresses_of
 
 
 class AddressOwners:
@@ -53,15 +53,9 @@ class AddressOwners:
         known = {}
         for sid, row in sorted(self._site.cluster.guests().items()):
             if row.status == "running" and sid not in self._copies:
-                known[sid] = self._read(sid, row)
+                known[sid] = set(addresses_of(self._site, sid, row.node))
         for guest in (*self._site.guests, *self._site.without_ha):
             hosts = [probe.target for probe in (*guest.probes, *guest.slow_ports) if not probe.is_forwarded]
             hosts += [host.address for host in guest.hosts]
             known.get(guest.sid, set()).update(map(address_of, hosts))
         return known
-
-    def _read(self, sid: str, row: GuestRow) -> set[str]:
-        addresses = set(self._site.cluster.guest_addresses(sid, row.node))
-        with suppress(SiteError):  # it has no agent
-            addresses |= self._site.cluster.reported_addresses(sid, row.node)
-        return addresses

@@ -62,7 +62,7 @@ def served_by(site: Site, homes: Mapping[str, str]) -> dict[str, str]:
         return {}
     owners: dict[str, str] = {}  # address → its guest
     for sid, home in homes.items():
-        owners |= dict.fromkeys(_addresses(site, sid, home), sid)
+        owners |= dict.fromkeys(addresses_of(site, sid, home), sid)
     needed: list[NeededService] = []
     for of_node in site.nodes.each(lambda node: [*_routers(node), *_names_and_files(node)]).values():
         needed += of_node
@@ -88,7 +88,7 @@ def _routers(node: Node) -> Iterator[NeededService]:
     yield NeededService("the machine through which the tests reach the nodes", (node.way().seen_from,))
 
 
-def _addresses(site: Site, sid: str, node: str) -> frozenset[str]:
+def addresses_of(site: Site, sid: str, node: str) -> frozenset[str]:
     """Return the guest's MAC and IP addresses. Only its agent knows those of a NIC that is passed through."""
     addresses = site.cluster.guest_addresses(sid, node)
     with suppress(SiteError):  # it has no agent

@@ -10,10 +10,11 @@ from itertools import chain, filterfalse
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import ObjectionKind, cause_of
 from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.inventory.rooms import rooms_of
 from pytest_pveha.logbook.kinds import Foreseen
 from pytest_pveha.results.history import History
 from pytest_pveha.run.gate import Gate
-from pytest_pveha.run.plan import PlanScene, permitted, rooms_of
+from pytest_pveha.run.plan import PlanScene, permitted
 from pytest_pveha.run.planning.predictions import PredictedFailure, prediction_for
 from pytest_pveha.run.planning.reaches import OsdsOn, Way, touched, ways
 from pytest_pveha.run.selection.granted import granted

@@ -8,8 +8,8 @@ from itertools import chain
 
 from pytest_pveha.faults.fault import Effect
 from pytest_pveha.inventory import InventoryFile, grants
-from pytest_pveha.inventory.rooms import third_room
-from pytest_pveha.run.plan import PlannedTest, PlanScene, candidates, permitted, rooms_of
+from pytest_pveha.inventory.rooms import rooms_of, third_room
+from pytest_pveha.run.plan import PlannedTest, PlanScene, candidates, permitted
 from pytest_pveha.run.selection.granted import granted
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import Footprint

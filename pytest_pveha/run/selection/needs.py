@@ -10,7 +10,7 @@ import pytest
 from pytest_pveha.faults.means import impossible
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.power import controls
-from pytest_pveha.inventory.rooms import by_room, third_room
+from pytest_pveha.inventory.rooms import rooms_of, third_room
 from pytest_pveha.run.selection.site_needs import WORDS, MarkedTest, first_unmet, no_block
 from pytest_pveha.run.selection.targets import (
     KINDS,
@@ -112,7 +112,7 @@ def within_reach(params: Mapping[str, Any], inventory: InventoryFile) -> set[str
     if "feed" in params:
         return {name for name, node in nodes.items() if node.feed == (params["feed"],)}
     if "room" in params:
-        third = third_room({room: names for room, names in by_room(inventory).items() if room is not None})
+        third = third_room(rooms_of(inventory))
         return {name for name, node in nodes.items() if node.room != third}
     return set(nodes)
 
