@@ -9,6 +9,7 @@ from pytest_pveha.acceptance.questions import questions
 from pytest_pveha.acceptance.rows import WarningRow, stamp
 from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.acceptance.what_counts import Evidence
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.verdicts import GATE
 
 
@@ -58,7 +59,5 @@ def _of_today(site: Evidence) -> Iterator[WarningRow]:
 
 def by_code(rows: Sequence[WarningRow]) -> list[list[WarningRow]]:
     """Return the warnings in groups of one code. One without a subject stays alone, because only its text names it."""
-    groups: dict[tuple[str, str], list[WarningRow]] = {}
-    for row in rows:
-        groups.setdefault((row.code, "" if row.subject else row.headline), []).append(row)
+    groups = grouped(rows, lambda row: (row.code, "" if row.subject else row.headline))
     return list(groups.values())

@@ -21,6 +21,7 @@ from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, each_of, ignoring_errors, quote
+from pytest_pveha.terms.grouping import grouped
 
 KNET = (5405, 5412)
 """UDP ports of corosync's links 0 to 7: mcastport + link number, corosync.conf(5)."""
@@ -115,10 +116,7 @@ def _table(tag: str) -> str:
 
 
 def _families(addresses: Iterable[str]) -> dict[int, list[str]]:
-    by_version: dict[int, list[str]] = {}
-    for address in addresses:
-        by_version.setdefault(ip_address(address).version, []).append(address)
-    return by_version
+    return grouped(addresses, lambda address: ip_address(address).version)
 
 
 def _ruleset(tag: str, traffic: Sequence[TrafficFilter]) -> str:

@@ -9,6 +9,8 @@ from dataclasses import dataclass, replace
 from ruamel.yaml import YAML
 from ruamel.yaml.error import YAMLError
 
+from pytest_pveha.terms.grouping import grouped
+
 _BREAK = re.compile(r"\r\n|[\n\r\x85\u2028\u2029]")
 """The line breaks of ruamel.yaml, whose line numbers we use."""
 _BLANKS = re.compile(r"[\u00a0\u1680\u2000-\u200a\u202f\u205f\u3000]")
@@ -94,9 +96,7 @@ def slips(lines: Sequence[str]) -> Iterator[Correction]:
 
 def first_of_each(corrections: Iterable[Correction]) -> Iterator[Correction]:
     """Yield the first correction for each cause, with the number of the others."""
-    by_cause: dict[str, list[Correction]] = {}
-    for correction in corrections:
-        by_cause.setdefault(correction.cause, []).append(correction)
+    by_cause = grouped(corrections, lambda correction: correction.cause)
     for cause, (first, *rest) in by_cause.items():
         more = f" ({len(rest)} more line{'s' * (len(rest) > 1)} like it)" if rest else ""
         yield replace(first, cause=cause + more)

@@ -38,6 +38,7 @@ from pytest_pveha.logbook.kinds import (
     WatchLine,
 )
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.placement import on_any_node
 
 T = TypeVar("T")
@@ -151,16 +152,12 @@ class _Index:
         self.seen = _observations_by_name(test)
         self.probes = _probe_names_by_subject(test)
 
-        recorded_streaks: dict[str, list[Samples]] = {}
-        for streak in test.runs:
-            recorded_streaks.setdefault(streak.probe, []).append(streak)
+        recorded_streaks = grouped(test.runs, lambda streak: streak.probe)
         blind_spots = BlindSpots(test.faults, test.watched, recorded_streaks, self.seen)
         self.without_network = blind_spots.without_network()
         self.streaks = blind_spots.corrected(self.without_network)
 
-        self.response_times: dict[str, list[Took]] = {}
-        for took in test.took:
-            self.response_times.setdefault(took.probe, []).append(took)
+        self.response_times = grouped(test.took, lambda took: took.probe)
         self.cache: dict[tuple[object, ...], Any] = {}  # for ``TestFacts.once``
 
 

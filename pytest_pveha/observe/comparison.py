@@ -10,6 +10,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.guests.guest_sockets import TCP, Listening, Socket
 from pytest_pveha.handles.guests.guest_units import State, Unit
 from pytest_pveha.observe.offers import Offer, running_containers
+from pytest_pveha.terms.grouping import grouped
 
 STEADY: Final = 20.0
 """Seconds for which a service must keep its process after a boot."""
@@ -69,9 +70,7 @@ class Comparison:
     def add_sockets(self, offer: Offer, now: Listening, addresses: Callable[[], Addresses]) -> None:
         """Compare the sockets, after the units. ``addresses`` is called only if a socket has lost its address."""
         expected = [socket for socket in offer.sockets if socket.owner not in self.newer]
-        by_port: dict[tuple[str, int], list[Socket]] = {}
-        for socket in expected:
-            by_port.setdefault((socket.protocol, socket.port), []).append(socket)
+        by_port = grouped(expected, lambda socket: (socket.protocol, socket.port))
         for (protocol, port), before in by_port.items():
             after = [socket for socket in now.sockets if (socket.protocol, socket.port) == (protocol, port)]
             lost = {socket.address for socket in before if not _is_covered(socket, after, addresses)}

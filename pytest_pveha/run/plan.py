@@ -30,6 +30,7 @@ from pytest_pveha.run.permission import UNSAID
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.footprint import Footprint, announced_kinds
 from pytest_pveha.scenario.roles import Fits, Hits, NodeChooser, Turns, any_node, cast_side, leaders, possible
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.run_plan import SCHEMA, ConsentPeriod, HitGuest, OwnFault, PlanEntry, RunPlan, Target
 
@@ -107,10 +108,7 @@ class PlanScene:
 
     @cached_property
     def _by_node(self) -> dict[str | None, list[PlacedGuest]]:
-        guests: dict[str | None, list[PlacedGuest]] = {}
-        for guest in self.guests:
-            guests.setdefault(guest.node, []).append(guest)
-        return guests
+        return grouped(self.guests, lambda guest: guest.node)
 
     @cached_property
     def _by_id(self) -> dict[str, PlacedGuest]:

@@ -18,6 +18,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storage_server import Served, StorageLink
 from pytest_pveha.scenario.ruled_out import rule_out
+from pytest_pveha.terms.grouping import grouped
 
 ASK_MONS = 15.0
 """Seconds that ``ceph mon dump`` may take."""
@@ -38,9 +39,7 @@ class SiteNodes(Nodes):
 
     def halves(self) -> tuple[Nodes, Nodes]:
         """Return two halves: the rooms, if there are two of the same size, otherwise the first and the last nodes."""
-        rooms: dict[str, list[Node]] = {}
-        for node in self:
-            rooms.setdefault(node.room, []).append(node)
+        rooms = grouped(self, lambda node: node.room)
         sizes = {len(room) for room in rooms.values()}
         has_two_equal_rooms = len(rooms) == 2 and len(sizes) == 1
         first = next(iter(rooms.values())) if has_two_equal_rooms else list(self)[: len(self) // 2]

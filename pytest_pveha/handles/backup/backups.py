@@ -22,6 +22,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.wire.pve_api import PveApi, api_path
 from pytest_pveha.inventory.storage import Backup as Block
 from pytest_pveha.passes import is_planning, once_per_plan
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.identity import identity
 from pytest_pveha.terms.replaced_guests import is_replaced
@@ -168,10 +169,7 @@ class Backups:
             listed = self._listed(node, None, "")
         except SiteError:  # pveproxy gives up on a large datastore
             return None
-        by_number: dict[str, list[Backup]] = {}
-        for backup in listed:
-            by_number.setdefault(GuestId.of(backup.sid).number, []).append(backup)
-        return by_number
+        return grouped(listed, lambda backup: GuestId.of(backup.sid).number)
 
     def _listed(self, node: str, deadline: Deadline | None, sid: str) -> tuple[Backup, ...]:
         """Ask the node for the finished backups of that guest's number, or of all guests, newest first."""

@@ -23,6 +23,7 @@ from pytest_pveha.judge.records import SECOND, TestFacts, text
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasSid, Measure
 from pytest_pveha.logbook.kinds import MOST, NEVER, LedgerCheck, LedgerLine, LedgerRead, LedgerSilent, LedgerStart
 from pytest_pveha.terms.finding import Premise
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.placement import Placement, node_in, seen_name
 
 L = TypeVar("L", bound=LedgerLine)
@@ -699,10 +700,7 @@ def _events(test: TestFacts, subject: str, event: str, model: type[L]) -> Sequen
 
 def _by_guest(ledger: Iterable[LedgerLine]) -> dict[tuple[str, str], list[LedgerLine]]:
     """Return the ledger's lines by guest and event."""
-    lines: dict[tuple[str, str], list[LedgerLine]] = {}
-    for line in ledger:
-        lines.setdefault((line.guest, line.event), []).append(line)
-    return lines
+    return grouped(ledger, lambda line: (line.guest, line.event))
 
 
 def _why_unread(test: TestFacts, subject: str) -> str:

@@ -13,6 +13,7 @@ from pytest_pveha.observe.failover.mobility import MobilityFacts, against_move, 
 from pytest_pveha.observe.failover.model import FailoverState
 from pytest_pveha.observe.failover.obstacles import MoveObstacle, left_behind, obstacles
 from pytest_pveha.observe.failover.placement import places
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.guest_id import GuestId
 
 Group = tuple[str, ...]
@@ -301,9 +302,7 @@ class _Packing:
         if not self._suffice([*on_this_node, *on_targets]):
             # no choice leaves headroom, but the node's own guests may be enough without it
             return on_this_node if not self.without(on_this_node).no_room else [*on_this_node, *on_targets]
-        by_target: dict[str, list[Group]] = {}
-        for group in on_targets:
-            by_target.setdefault(self.facts.state.running[group[0]], []).append(group)
+        by_target = grouped(on_targets, lambda group: self.facts.state.running[group[0]])
         # try to spare whole targets first, and then single guests
         singles = [[group] for group in reversed([*on_this_node, *on_targets])]
         return self._fewest([*on_this_node, *on_targets], [*by_target.values(), *singles])

@@ -12,6 +12,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.backup.backups import Backup, Backups, unseen
 from pytest_pveha.handles.site import Site
 from pytest_pveha.passes import in_parallel, once_per_plan
+from pytest_pveha.terms.grouping import grouped
 
 SEARCHED = 12
 """Most backups with a guest's number that are opened to find its own. Each takes a node about a second."""
@@ -122,9 +123,7 @@ def listed_on(site: Site, backups: Backups, sids: Collection[str]) -> Listed:
     listed = Listed({backup.sid: backup for backup in reversed(on_storage)}, [backups])
     if storage.shared and (with_backup := [sid for sid in sids if sid in listed.newest]):
         rows = site.cluster.guests()
-        by_guest: dict[str, list[Backup]] = {}
-        for backup in on_storage:
-            by_guest.setdefault(backup.sid, []).append(backup)
+        by_guest = grouped(on_storage, lambda backup: backup.sid)
 
         def search(sid: str) -> None:
             node = next(filter(storage.on, (rows[sid].node, *site.nodes.names)))

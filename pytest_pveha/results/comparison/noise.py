@@ -25,6 +25,7 @@ from pytest_pveha.results.history.samples import (
     Sample,
 )
 from pytest_pveha.terms import ha_timers
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.updates import UPDATE
 
 State = Literal["worse", "watch", "better", "same", "new", "missing"]
@@ -118,10 +119,7 @@ def _rank(row: Compared) -> tuple[int, bool, bool, str]:
 
 
 def _by_name(samples: Iterable[Sample]) -> dict[str, list[Sample]]:
-    by_name: dict[str, list[Sample]] = {}
-    for sample in samples:
-        by_name.setdefault(sample.of, []).append(sample)
-    return by_name
+    return grouped(samples, lambda sample: sample.of)
 
 
 class _Pair(NamedTuple):
@@ -160,9 +158,7 @@ def _compared(of: str, earlier: Sequence[Sample], now: Sequence[Sample]) -> Comp
 
 def _pairs(earlier: Sequence[Sample], now: Sequence[Sample]) -> list[_Pair]:
     """Return the run's samples whose subject and fault an earlier run has had too."""
-    by_key: dict[tuple[str, str], list[Sample]] = {}
-    for sample in earlier:
-        by_key.setdefault(_key(sample), []).append(sample)
+    by_key = grouped(earlier, _key)
     faults = {sample.fault for sample in earlier}
     return [_Pair(sample, by_key[_key(sample)]) for sample in now if _key(sample) in by_key and sample.fault in faults]
 

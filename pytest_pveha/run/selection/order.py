@@ -8,6 +8,7 @@ from typing import NamedTuple
 from pytest_pveha.results.history import plain
 from pytest_pveha.run.selection.suite_test import SuiteTest, event_of
 from pytest_pveha.scenario.footprint import Risk, StorageLoss
+from pytest_pveha.terms.grouping import grouped
 
 
 class _Turn(NamedTuple):
@@ -74,9 +75,7 @@ def nights(
         last_accepted = min(accepted.get(plain(test.id), "") for test in event)
         return not is_repeated, last_accepted
 
-    events: dict[str, list[SuiteTest]] = {}
-    for test in in_order(tests, accepted):
-        events.setdefault(event_of(test), []).append(test)
+    events = grouped(in_order(tests, accepted), event_of)
     all_nights: list[list[SuiteTest]] = []
     seconds_left = 0.0
     for event in sorted(events.values(), key=turn):
