@@ -86,6 +86,7 @@ class Trunk:
         self._left: list[Cell] = list(self._cells)
         self._played: dict[object, Cell] = {}
         self._struck: Cell | None = None
+        self._changes = 0
         self._has_ended = False
 
     def run(self) -> NoReturn:
@@ -94,6 +95,8 @@ class Trunk:
         code = commands.run("pytest", [*words, *_OPTIONS])
         self._has_ended = True
         if self._struck is None:
+            if self._cells[-1].point == f"after change/{CHANGES}" and self._changes != CHANGES:
+                self._keep(self._cells[-1], Result(f"Set CHANGES to {self._changes}, which is how many the run makes."))
             os._exit(code)
         try:
             result = self._heal(words, code, watch)
@@ -107,8 +110,8 @@ class Trunk:
             if self._struck.way == "disk-full" and point.startswith("before") and not self._has_ended:
                 self._strike()
             return
-        if point == f"after change/{CHANGES + 1}":
-            self._keep(self._cells[-1], Result(f"The run makes more than {CHANGES} changes. Correct CHANGES."))
+        if point.startswith("after change/"):
+            self._changes += 1
         for cell in [cell for cell in self._left if cell.point == point and cell.of in ("", about.get("fault"))]:
             self._left.remove(cell)
             first = self._played.setdefault((cell.way, self._state(cell, now)), cell)
