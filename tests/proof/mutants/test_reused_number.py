@@ -12,8 +12,8 @@ from tests.support import whole_run
 
 def site(uuid):
     guests = [
-        {"id": "vm:101", "node": "pve1"},
-        {"id": "vm:102", "node": "pve2", "settings": {"ostype": "win11", "smbios1": f"uuid={uuid}"}},
+        {"id": "vm:101", "node": "pve1", "settings": {"smbios1": f"uuid={uuid}"}},
+        {"id": "vm:102", "node": "pve2", "settings": {"ostype": "win11"}},
     ]
     return {
         "site": {"name": "reused", "probes_per_second": 3},
@@ -27,13 +27,15 @@ def site(uuid):
 
 
 @pytest.mark.proof
+@pytest.mark.usefixtures("in_process")
 def test_it_is_restored_again_and_inherits_no_boot():
+    """vm:101 is replaced after its turn. Otherwise vm:102 would be next, and both would have a boot."""
     seen = []
     with whole_run.place() as here:
-        for uuid in ("a", "b", "b"):
+        for uuid in ("a", "a", "b"):
             done = play(here, site(uuid), "-k", "test_restored_beside_itself")
             assert done.returncode == 0, done.output
             rows = json.loads((here.latest / "verdict.json").read_text())["restores"]["guests"]
             ((_, outlook),) = of_kind(read(here.latest / "journal.jsonl"), OutlookLine)
             seen.append(([row["guest"] for row in rows if row["here"]], [*outlook.earlier.boots]))
-    assert seen == [(["vm:102"], []), (["vm:102"], []), (["vm:101"], ["vm:102"])]
+    assert seen == [(["vm:102"], []), (["vm:101"], ["vm:102"]), (["vm:101"], ["vm:102"])]
