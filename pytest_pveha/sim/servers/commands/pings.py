@@ -50,6 +50,8 @@ def guest_with(facts: NodeFacts, address: str) -> tuple[Guest | None, str]:
     """Return the guest that has this address, and the key of its NIC."""
     world = facts.world
     for guest in world.guests.values():
+        if not address.endswith(f".{guest.vmid & 255}"):  # that spares us the configurations of all others
+            continue
         for key in {"net0", *bridges.nics(world, guest)}:
             if world.network.guest_address(guest.vmid, key) == address:
                 return guest, key
