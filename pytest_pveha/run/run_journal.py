@@ -15,11 +15,26 @@ from pytest_pveha.errors import Unrecorded, UsageError
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.verdict import judge, judge_one_test
 from pytest_pveha.logbook.journal import Journal, Line, of_kind, read
-from pytest_pveha.logbook.kinds import ChangeLine, EventLine, FaultArm, FaultPlan, ProductionLine, RunOpen, Standstill
+from pytest_pveha.logbook.kinds import (
+    ChangeLine,
+    EventLine,
+    FaultArm,
+    FaultPlan,
+    LedgerLine,
+    ProductionLine,
+    RunOpen,
+    Samples,
+    Seen,
+    Standstill,
+    WatchLine,
+)
 from pytest_pveha.terms.sealed import sealed_around
 
 _OF_THE_RUN = (RunOpen.KIND, ProductionLine.KIND, ChangeLine.KIND, Standstill.KIND)
 """The kinds of lines that the verdict on any test depends on."""
+
+_READINGS = (WatchLine.KIND, Samples.KIND, Seen.KIND, LedgerLine.KIND)
+"""The kinds that make up most of a journal."""
 
 
 class RunJournal:
@@ -114,7 +129,9 @@ class RunJournal:
         return None if verdict is None else verdict.to_json()
 
     def judged(self) -> Verdict:
-        """Judge the run by what is in the file."""
+        """Judge the closed run by what is in the file. From now on, only that has the watchers' readings."""
+        for lines in (self._lines, *self._by_test.values()):  # otherwise they would be in memory twice
+            lines[:] = [line for line in lines if line.kind not in _READINGS]
         return judge(read(self._path, tolerant_tail=True))
 
     def close(self) -> None:

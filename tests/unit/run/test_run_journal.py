@@ -9,7 +9,7 @@ import pytest
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import Unrecorded
 from pytest_pveha.logbook.journal import Journal, read
-from pytest_pveha.logbook.kinds import RunOpen
+from pytest_pveha.logbook.kinds import RunOpen, Seen
 from pytest_pveha.run.run_journal import RunJournal
 
 
@@ -81,3 +81,13 @@ def test_a_test_has_its_own_lines_and_those_of_its_event(journal: RunJournal) ->
     journal.write_for("loss", "note", {"text": "after"})
     assert [line.seq for line in journal.lines_of("test_a")] == [1, 3, 4]
     assert journal.lines_of("test_c") == []
+
+
+def test_only_the_file_has_the_readings_of_a_judged_run(journal: RunJournal) -> None:
+    journal.open(RunOpen("0a1b2c3d"))
+    Seen("quorate", None, "yes", 0, 0, "api").write_to(journal.write)
+    journal.write("note", {"text": "no reading"})
+    journal.close()
+    journal.judged()
+    assert [line.kind for line in journal.lines] == ["run.open", "note"]
+    assert kinds(journal) == [("run.open", None), ("seen", None), ("note", None)]
