@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.ceph.daemon import OsdDaemon
 from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node
@@ -13,6 +14,9 @@ from pytest_pveha.scenario.ceph import osds_on
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.scenario.site_ceph import SiteCeph
 from pytest_pveha.scenario.site_guests import SiteGuests
+
+BRIEF_WATCH, LONG_WATCH = 20, 240
+"""Seconds in which we watch for relapses."""
 
 
 class PowerLoss:
@@ -56,8 +60,13 @@ class PowerLoss:
             self._run.expect(ha.fenced(self.victim))
 
     def watch_for_relapses(self, *, briefly: bool) -> None:
-        """Watch the recovered site for 4 minutes, or briefly for 20 seconds. One long watch in a run is enough."""
-        self._run.hold("20 s" if briefly else "4 min")
+        """Watch the recovered site for 20 seconds, and unless ``briefly`` until the victim has been back for 4 minutes.
+
+        One long watch in a run is enough.
+        """
+        now = self._run.site.clock.now().mono
+        back_for = (now - (self._run.observer.began(f"membership/{self.victim.name}") or now)) // SECOND
+        self._run.hold(f"{BRIEF_WATCH if briefly else max(BRIEF_WATCH, LONG_WATCH - back_for)} s")
 
     # --- Ceph --------------------------------------------------------------------------------------------------------
 
