@@ -15,7 +15,6 @@ from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.objectives import Default, Objectives
 from pytest_pveha.scenario.watch import Watch
-from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import in_words
 from pytest_pveha.terms.move_harm import AUDIT, NODE_LOST
@@ -49,6 +48,7 @@ class MeasuredMoves:
     def watched(self) -> Iterator[None]:
         """Watch the site while the block moves the guests. Afterwards, claim the downtime of those that responded.
 
+        The block must last long enough for the nodes' processes to be read again after its last move.
         The limits are only defaults, so a long downtime warns, and doesn't fail.
         """
         watch, observer, moved = self._watch, self._observer, self._evacuation.moves
@@ -66,7 +66,6 @@ class MeasuredMoves:
                 ]
                 self._probed = [guest for guest in self._probed if guest not in silent]
                 yield
-                observer.site.clock.sleep(ha_timers.ROUND)  # the nodes' processes are read once more
                 observer.look()
             self._write_claims()
         finally:

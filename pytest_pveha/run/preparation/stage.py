@@ -35,7 +35,8 @@ from pytest_pveha.staging.moves import maintenance
 from pytest_pveha.staging.moves.changes import Moved, Stopped, Unproven
 from pytest_pveha.staging.moves.departure import depart, hold_settings, who_brought
 from pytest_pveha.staging.moves.downtime_limit import DowntimeLimit
-from pytest_pveha.staging.moves.guarded_moves import GuardedMoves
+from pytest_pveha.staging.moves.guarded_moves import SETTLES, GuardedMoves
+from pytest_pveha.staging.moves.held_settings import Held
 from pytest_pveha.staging.moves.move_watch import SELDOM
 from pytest_pveha.staging.moves.mover import SHOWS
 from pytest_pveha.staging.moves.open_changes import OpenChanges
@@ -44,6 +45,7 @@ from pytest_pveha.staging.trials.received_frames import lost_by_move
 from pytest_pveha.staging.trials.trial import PlannedTrial
 from pytest_pveha.staging.trials.trial_run import CarryAlone
 from pytest_pveha.terms.finding import carrying, in_words
+from pytest_pveha.terms.ha_timers import ROUND
 from pytest_pveha.terms.refusals import ALREADY_DOWN, DOWNTIME_SPENT, NOT_EMPTIED, PRODUCTION_THERE, RUN_ENDED, refusal
 from pytest_pveha.terms.replaced_guests import is_replaced
 from pytest_pveha.terms.run_plan import Price
@@ -76,7 +78,8 @@ class Stage:
     ) -> None:
         """``on_change`` is called after guests were created or moved, so that tests expect the site's new state.
 
-        After measured moves, it gets the moment (mono ns) at which the last one ended.
+        It may get the moment (mono ns) of the last change that the cluster's list shows late. A trial makes no such
+        change: its guests leave that list as soon as they are removed.
         """
         self._inventory = inventory
         self._staging = staging
@@ -146,10 +149,11 @@ class Stage:
 
     def run_late_trials(self) -> bool:
         """Run the trials that have waited for the restores. Return whether there were any. Raises as ``run_trials``."""
+        began = self._site.clock.now().mono
         with writing_for(self._journal, None):
             if not self.trials.run_late(self._checkpoint):
                 return False
-            self._on_change()
+            self._on_change(began)
         return True
 
     def _create_guests_and_run_trials(self) -> None:
@@ -161,9 +165,10 @@ class Stage:
         node_in_maintenance = self._site.kept_out
         guests = [guest for guest in self._staging.guests if guest.node != node_in_maintenance]
         self._guests.create(guests)
+        created = self._site.clock.now().mono
         if not self._staging.awaits_repair:
             self.run_trials()
-        self._on_change()
+        self._on_change(created)
 
     def run_trials(self, node: str | None = None) -> list[Trial]:
         """Run the granted trials on the node, by default on all nodes, and return their results.
@@ -475,7 +480,10 @@ class Stage:
 
     @contextmanager
     def _measured(self, kind: str, title: str, evacuation: Evacuation) -> Iterator[None]:
-        """Measure the evacuation's guests during the block, and record the block as a test named ``kind[node]``."""
+        """Measure the evacuation's guests during the block, and record the block as a test named ``kind[node]``.
+
+        The watch ends one of HA's rounds after the moves, so that it reads the nodes' processes once more.
+        """
         step_id = self.steps.unique_id(f"{kind}[{evacuation.node}]")
         self._late_harm.begin_step(step_id, evacuation.moves)
         description = f"{_DOING[kind]} {evacuation.node}: {', '.join(evacuation.guests)}"
@@ -485,9 +493,15 @@ class Stage:
             self._forget_routes_of_rebooted(before.boot_ids)
             objectives = Objectives(self._inventory, kind)
             run_id = self._changes.dead_men.run
+            only_migrates_live = not evacuation.stops and not self._changes.of(Held)
             with MeasuredMoves(self._observer, run_id, evacuation, before, objectives, self.addresses).watched():
                 yield
-                self._moves_ended = self._site.clock.now().mono
+                now = self._site.clock.now()
+                self._moves_ended = now.mono
+                if only_migrates_live:  # a guest that was watched for longer, as a route's first is, has had that round
+                    extra_watch = now.utc / SECOND - self._moves.last_arrival - SETTLES
+                    self._moves_ended -= round(min(max(0.0, extra_watch), ROUND) * SECOND)
+                self._site.clock.sleep_until(self._moves_ended + round(ROUND * SECOND))
 
     # --- the announced downtime ------------------------------------------------------------------------------------
 

@@ -66,6 +66,7 @@ class _Journey:
     watches: dict[str, MoveWatch]
     trouble: MoveTrouble
     settle_later: bool
+    others_wait: bool
     retreating: dict[str, MoveWatch] = field(default_factory=dict)
     """The watch of the way back, for each guest that we have turned round."""
 
@@ -75,7 +76,10 @@ class _Journey:
 
     def may_settle_later(self, watch: MoveWatch) -> bool:
         """Return whether the journey may end although the guest hasn't responded for long enough yet."""
-        return self.settle_later and watch.is_settling and not self.trouble.harm
+        return self.settle_later and self.goes_well(watch)
+
+    def goes_well(self, watch: MoveWatch) -> bool:
+        return watch.is_settling and not self.trouble.harm
 
     def is_worth_waiting(self) -> bool:
         return any(watch.gets_more_time for watch in self.current_watches.values())
@@ -105,6 +109,8 @@ class GuardedMoves:
         """Goes on watching the guests that have worked since their move."""
         self.restarts = Restarts(self._observer)
         """Follows the boots of the guests that we have stopped."""
+        self.last_arrival = 0.0
+        """When the latest guest first responded after its move or start (epoch seconds)."""
         self.passed_routes: dict[frozenset[str], _Ends] = {}
         """Two nodes between which a test guest has migrated in both directions → their software at that time."""
 
@@ -198,8 +204,10 @@ class GuardedMoves:
             is_first = planned_moves.is_first(batch[0], arrived)
             batch_watches = [self._start_watch(move, FIRST_SETTLES if is_first else SETTLES) for move in batch]
             # one at a time is slow, so on a tried route the next guest leaves while this one still settles
-            another_waits = at_once == 1 and bool(waiting)
-            self._move_and_watch(batch_watches, watches, trouble, settle_later=another_waits and not is_first)
+            others_wait = bool(waiting) and not is_first
+            self._move_and_watch(
+                batch_watches, watches, trouble, others_wait=others_wait, settle_later=others_wait and at_once == 1
+            )
             watches += batch_watches
             if waiting:
                 self._read_journals(ring)
@@ -365,17 +373,19 @@ class GuardedMoves:
         earlier: Sequence[MoveWatch],
         trouble: MoveTrouble,
         *,
+        others_wait: bool = False,
         settle_later: bool = False,
     ) -> None:
         """Move these guests, and check that they and the earlier ones work. Record any failure in ``trouble``.
 
         Args:
+            others_wait: don't wait until HA has noted the arrival of a guest that responds on its target.
             settle_later: if all goes well, return when they respond. The caller must then go on watching them.
         """
         goals = {watch.move.sid: _goal(watch.move) for watch in going}
         mover = Mover(self._observer, self.changes.dead_men, goals)
         watches = {watch.move.sid: watch for watch in (*earlier, *going)}
-        journey = _Journey(mover, watches, trouble, settle_later)
+        journey = _Journey(mover, watches, trouble, settle_later, others_wait)
         name = ", ".join(f"{watch.move.sid} works on {watch.move.target}" for watch in going or earlier)
         mover.reach(
             name, self._patience(watches), lambda: self._still_awaited(journey, going), journey.is_worth_waiting
@@ -394,7 +404,7 @@ class GuardedMoves:
         """Look at the guests, and return a sentence about each one that we must still wait for."""
         self._check_guests(journey)
         for watch in going:
-            if journey.may_settle_later(watch) and watch.is_on_target:
+            if journey.others_wait and journey.goes_well(watch) and watch.is_on_target:
                 journey.mover.goals.pop(watch.move.sid, None)  # HA needs up to two more rounds to note its arrival
         waiting = []
         for sid, watch in journey.current_watches.items():
@@ -426,6 +436,7 @@ class GuardedMoves:
         A production guest that is well again stays watched for the rest of the run.
         """
         move, changes = watch.move, self.changes
+        self.last_arrival = max(self.last_arrival, watch.first_good)
         silences = changes.of(Silent, move.sid)
         ended_silences = silences
         if watch.theirs:  # somebody else has stopped, moved or removed it

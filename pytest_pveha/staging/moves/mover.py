@@ -135,7 +135,9 @@ class Mover:
 
     def _waiting(self, manager: Manager) -> Iterator[str]:
         """Take each guest's next step, and yield what it waits for. A guest that waits for nothing loses its goal."""
-        if not self.goals:
+        under_way = {sid for sid, service in manager.services.items() if service.state in ("migrate", "relocate")}
+        if under_way.issuperset(self.goals):  # no step is due, so we spare the cluster its long lists
+            yield from (f"{sid} is being moved by HA" for sid in self.goals)
             return
         self._tasks = None
         # the VMIDs that are being started, stopped or migrated

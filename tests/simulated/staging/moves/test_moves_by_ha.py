@@ -4,13 +4,18 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_pveha.clock import SECOND
+from pytest_pveha.errors import HealFailed, PreflightRefused
+from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.staging.moves import planned_moves
-from pytest_pveha.staging.moves.guarded_moves import GuardedMoves
+from pytest_pveha.staging.moves.changes import Moved
+from pytest_pveha.staging.moves.guarded_moves import SETTLES, GuardedMoves
 from pytest_pveha.staging.moves.move_watch import MoveWatch
+from pytest_pveha.staging.moves.mover import EVERY, Goal, Mover
 from pytest_pveha.terms.move_harm import CRASHED
-from tests.simulated.staging.moves.night_kit import HOME, TEST_GUEST, Night, guest
-from tests.support.provision_kit import Played
+from tests.simulated.staging.moves.night_kit import HOME, TEST_GUEST, Night, freeze, guest
+from tests.support.provision_kit import RUN, Played
 
 
 @pytest.mark.parametrize("seconds", [0, 4, 8, 12, 16, 20])
@@ -77,3 +82,44 @@ def test_a_test_guest_that_ha_is_still_recovering_tries_no_route_and_has_not_cra
     moves = GuardedMoves(night.changes, {})
     assert not str(moves.try_routes(HOME, ["pve1"]))
     assert (night.harm, moves.passed_routes, night.where(TEST_GUEST)) == ([], {}, None)
+
+
+@pytest.fixture
+def night():
+    """Return a site whose guests leave in three steps: the first alone, then four, then the last two."""
+    return Night(*(guest(vmid, ha=True) for vmid in range(110, 117)), links=2)
+
+
+def test_the_next_guests_leave_once_the_last_ones_have_settled_on_their_target(night):
+    night.empty()
+    arrivals = night.told("guest_migrated", "at")
+    epoch = night.site.clock.now().utc / SECOND - night.sim.now
+    asked = sorted(move.since - epoch for move in night.changes.of(Moved))
+    assert (len(arrivals), night.harm) == (7, [])
+    assert SETTLES <= asked[5] - arrivals[4] <= SETTLES + 3 * EVERY
+
+
+def test_a_guest_that_freezes_while_it_settles_keeps_the_next_ones_at_home(night):
+    def freeze_the_fifth(arrived, node):
+        if len(night.told("guest_migrated")) == 5 and node != HOME:
+            night.sim.after(SETTLES / 2, lambda: freeze(arrived))
+
+    night.on_arrival(freeze_the_fifth)
+    with pytest.raises((PreflightRefused, HealFailed)):
+        night.empty()
+    assert len(set(night.told("guest_migrated"))) == 5
+    assert night.harm
+
+
+def test_no_long_list_is_read_while_ha_moves_every_guest(monkeypatch):
+    played, states = Played(), []
+    cluster, running_tasks = played.site.cluster, Cluster.running_tasks
+
+    def noting_the_state(*words):
+        states.append(played.observer.last("service/vm:101"))
+        return running_tasks(*words)
+
+    monkeypatch.setattr(Cluster, "running_tasks", noting_the_state)
+    monkeypatch.setattr(Mover, "_marks", lambda *_: [])
+    Mover(played.observer, DeadMen(played.site, RUN), {"vm:101": Goal("pve2")}).reach("vm:101 is on pve2")
+    assert (cluster.guests()["vm:101"].node, set(states)) == ("pve2", {"started@pve1", "started@pve2"})
