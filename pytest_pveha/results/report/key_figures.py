@@ -56,6 +56,11 @@ class KeyFigure:
     trend: tuple[TrendPoint, ...] = ()
     """The figure in the last runs and this one, oldest first; empty if fewer than two measured it."""
 
+    @property
+    def heading(self) -> str:
+        """The name with what it leaves out. Metrics and stored runs have only the name."""
+        return f"{self.name} other than the CRM master" if self.name == NODE_LOSS else self.name
+
 
 def key_figures(run: StoredRun) -> list[KeyFigure]:
     """Return the figures that the run has tried to measure."""

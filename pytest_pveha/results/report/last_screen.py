@@ -194,7 +194,8 @@ def of_acceptance(run: StoredRun, record: Summary, *, evidence: Sequence[Part], 
     elif not run.verdict.is_accepted and not of_this_run.causes and of_this_run.sentence != record.sentence:
         parts += each(Need.ALWAYS, [f"this run: {of_this_run.headline}"], terminal.colour(of_this_run.verdict))
     parts += [*causes(of_this_run), *lost_services(run), *nights_left(run)]
-    parts += each(Need.NOTES, terminal.remarks(run))
+    parts += each(Need.NOTES, terminal.remarks(run, with_comparison=False))
+    parts.append(Part(Need.NOTES, [Styled(line) for line in terminal.comparison(run)]))
     if warned := warnings(run.verdict, {}):
         parts += each(Need.NOTES, [f"The report has {counted(len(warned), 'warning')}."], "yellow")
     parts += evidence

@@ -198,11 +198,15 @@ def remarks(run: StoredRun, *, with_comparison: bool = True) -> list[str]:
     }
     lines = restores.lines(verdict.restores)
     lines += [f"{name}: {text}" for name, text in text_by_label.items() if text]
-    if with_comparison and (compared := since(run.environment.comparison, verdict.verdict)):
-        lines.append(f"{compared.sentence}.")
-        if compared.changes:
-            lines.append(f"  {compared.changes}.")
-    return lines
+    return [*lines, *comparison(run)] if with_comparison else lines
+
+
+def comparison(run: StoredRun) -> list[str]:
+    """Return how the run compares with an earlier one, and below that what has changed since."""
+    compared = since(run.environment.comparison, run.verdict.verdict)
+    if compared is None:
+        return []
+    return [f"{compared.sentence}.", f"  {compared.changes}."] if compared.changes else [f"{compared.sentence}."]
 
 
 def _one_line(text: str) -> str:
