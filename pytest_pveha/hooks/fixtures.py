@@ -427,7 +427,7 @@ def practice(pytestconfig: pytest.Config, victim: Node, lost: Guests) -> Practic
 
 @pytest.fixture
 def run(pytestconfig: pytest.Config, objectives: Objectives, request: pytest.FixtureRequest) -> Scenario | Claims:
-    """The scenario: watch, expect, claim. When the test ends, the site is healed and compared with how it was.
+    """The scenario: watch, expect, claim. When the test ends, the cluster is healed and compared with how it was.
 
     A test that judges an event can only claim.
     """

@@ -34,7 +34,7 @@ class Alerts(Block):
     """Where the site's alerts arrive, and how to recognise them."""
 
     alertmanager: Alertmanager | None = None
-    """The Alertmanager to read. A real site needs this or `command`."""
+    """The Alertmanager to read. A real cluster needs this or `command`."""
     command: Argv | None = None
     """A command that prints the open alerts, one a line: its start time, a space and its name. It runs in the
     inventory's folder, without the inventory's secrets, for at most 30 s."""

@@ -34,12 +34,12 @@ class SiteBlock(Block):
     probes_per_second: Annotated[int, Field(ge=3, le=10)] = 10
     """How often each guest is probed around a fault. Lower it if a firewall limits connections."""
     notify: Argv | None = None
-    """A command, without a shell, that is called before each loss of a node on a real site. Its environment has
+    """A command, without a shell, that is called before each loss of a node on a real cluster. Its environment has
     `PVEHA_SITE`, `PVEHA_NODE`, `PVEHA_FAULT` and `PVEHA_EXPECTED_SECONDS`, but none of the inventory's secrets."""
     notify_verdict: bool = False
-    """Also call `notify` when a run on a real site ends. It then gets `PVEHA_SITE`, `PVEHA_VERDICT`, `PVEHA_EXIT_CODE`
-    and `PVEHA_RUN_FOLDER`, and the summary as its input. If `--if-due` starts no run but something must be renewed,
-    the verdict is `renewal`."""
+    """Also call `notify` when a run on a real cluster ends. It then gets `PVEHA_SITE`, `PVEHA_VERDICT`,
+    `PVEHA_EXIT_CODE` and `PVEHA_RUN_FOLDER`, and the summary as its input. If `--if-due` starts no run but
+    something must be renewed, the verdict is `renewal`."""
 
 
 class Api(Block):
@@ -52,8 +52,8 @@ class Api(Block):
     token_secret: SecretRef | None = None
     """The token's secret."""
     ca_file: FilePath | None = None
-    """A copy of `/etc/pve/pve-root-ca.pem`, or for ACME certificates this machine's list of CAs. A real site needs this
-    or `fingerprints`."""
+    """A copy of `/etc/pve/pve-root-ca.pem`, or for ACME certificates this machine's list of CAs. A real cluster needs
+    this or `fingerprints`."""
     fingerprints: Mapping[Endpoint, Fingerprint] = Field(default_factory=dict)
     """The certificate fingerprint of each endpoint. It must be corrected after each renewal."""
 

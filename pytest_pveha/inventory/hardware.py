@@ -36,7 +36,7 @@ class Ssh(Block):
     key_file: FilePath | None = None
     """Private key, mode 0600. Without it, the SSH agent is used."""
     known_hosts: FilePath | None = None
-    """A file in the format of `~/.ssh/known_hosts`. A real site needs this or `host_key`."""
+    """A file in the format of `~/.ssh/known_hosts`. A real cluster needs this or `host_key`."""
     host_key: HostKey | None = None
     """The node's public host key."""
     jump: JumpHost | None = None

@@ -156,13 +156,13 @@ class Consent(Block):
     """Allows tests that may reset more nodes than their target, up to the whole cluster. Without it a run leaves them
     out and names them, or refuses them if no other is selected. `plan --consent --site-reset` asks for it."""
     combined: bool = False
-    """Allows a second fault while the site recovers from the first."""
+    """Allows a second fault while the cluster recovers from the first."""
     without_dead_men: bool = False
     """Allows faults that need a BMC although the nodes don't reach the BMCs. If the test machine fails during one, the
     node stays down until you switch it on, or run `pveha heal`."""
     after_first_loss: Literal["ask", "continue"] | None = None
     """What happens after the first loss of a node, if no earlier run has an accepted one. `ask`: the run asks on its
-    terminal whether to go on, and ends without an answer in 15 minutes. Default: `ask` on real sites, `continue` on
+    terminal whether to go on, and ends without an answer in 15 minutes. Default: `ask` on real clusters, `continue` on
     simulated ones."""
     bystanders: Bystanders = ()
     """Guests outside `guests` that may go down with their node. All others protect their node."""

@@ -97,10 +97,10 @@ class Probe(Block):
     http: HttpProbe | None = None
     """Good if the port accepts connections and a GET returns the expected status."""
     command: CommandProbe | None = None
-    """Good if a program on the test machine ends with status 0, such as `pg_isready`. Simulated sites don't run it,
+    """Good if a program on the test machine ends with status 0, such as `pg_isready`. Simulated clusters don't run it,
     and ask a simulated page instead."""
     icmp: IcmpProbe | None = None
-    """Good if a ping every 2 s is answered. Simulated sites don't support it."""
+    """Good if a ping every 2 s is answered. Simulated clusters don't support it."""
     agent: Literal[True] | None = None
     """Asks the QEMU guest agent every 4 s, or runs a command in a container. Add a `tcp`, `http` or `command`
     probe, which then times the guest: an agent's replies are coarse, and stop while the API hangs."""
@@ -258,7 +258,7 @@ class Objectives(Block):
     packet_loss: Annotated[float, Field(ge=0, le=100)] = 0.0
     """Greatest share of lost pings between rooms. Exceeding the default is a warning."""
     settle: PositiveDuration = 1200.0
-    """Longest time after healing until the site is as it was before the test. Progress starts it anew."""
+    """Longest time after healing until the cluster is as it was before the test. Progress starts it anew."""
 
     @property
     def failover_rtos(self) -> dict[str, float]:
@@ -282,7 +282,7 @@ class ChangedLevel(Block):
     level: Literal["fail", "warning"]
     """`fail` rejects the test; `warning` is shown and changes no verdict."""
     reason: Label
-    """Why this site needs that level. The report prints it."""
+    """Why this cluster needs that level. The report prints it."""
 
 
 class Waiver(Block):

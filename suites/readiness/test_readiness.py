@@ -12,7 +12,7 @@ OF_NODES = [
 @pytest.mark.readiness
 @pytest.mark.parametrize("check", checks_about("site"), ids=lambda check: check.name)
 def test_site_is_ready(check, run):
-    """The site is fit for destructive tests."""
+    """The cluster is fit for destructive tests."""
     run.check(check)
 
 

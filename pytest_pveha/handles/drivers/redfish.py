@@ -21,7 +21,7 @@ class Redfish(BmcDriver):
     driver: Literal["redfish"]
     """Redfish over HTTPS."""
     ca_file: FilePath | None = None
-    """Redfish: CA certificate of the BMC. A real site needs this or `fingerprint`."""
+    """Redfish: CA certificate of the BMC. A real cluster needs this or `fingerprint`."""
     fingerprint: Fingerprint | None = None
     """Redfish: fingerprint of the BMC's certificate."""
     system: Label | None = None
