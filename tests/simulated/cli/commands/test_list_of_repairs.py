@@ -34,3 +34,11 @@ def test_the_simulator_plays_the_commands_for_what_only_a_run_finds() -> None:
         site.call(type_on, "pve2", "ha-manager add vm:101")
         site.call(type_on, "pve1", "vzdump 101 --storage pbs1")
         assert site.call(starts_and_ha) == {"vm:101": (["yes"], True), "ct:103": (["yes"], True)}
+
+
+def test_a_masked_daemon_is_unmasked_before_it_is_started() -> None:
+    with lasting_site(small_site()) as site:
+        site.call(type_on, "pve2", "systemctl mask --now pvestatd")
+        listed = site.type("check", SITE).out
+    commands = [line.strip() for line in listed.splitlines() if line.startswith("      systemctl")]
+    assert commands == ["systemctl unmask pvestatd  # on pve2", "systemctl enable --now pvestatd  # on pve2"], listed
