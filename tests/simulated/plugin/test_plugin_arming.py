@@ -214,7 +214,7 @@ def test_bare(house: House, project: Bench) -> None:
     before = len(house.lines())
     result = project.pytest()
     assert result.code == pytest.ExitCode.USAGE_ERROR
-    assert "these tests need a site. Name one with --inventory FILE" in result.text
+    assert "these tests need a cluster. Name one with --inventory FILE" in result.text
     assert house.since(before) == []
 
 

@@ -177,7 +177,7 @@ def test_ansible_without_an_inventory(calm: Bench) -> None:
     needs("pytest_ansible")
     result = calm.pytest("-p", "pytest_ansible.plugin")
     assert result.code == pytest.ExitCode.USAGE_ERROR
-    assert "ERROR: these tests need a site. Name one with --inventory FILE" in result.text
+    assert "ERROR: these tests need a cluster. Name one with --inventory FILE" in result.text
     assert "Traceback" not in result.text
     assert "INTERNALERROR" not in result.text
 
