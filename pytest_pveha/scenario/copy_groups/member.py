@@ -31,6 +31,8 @@ from pytest_pveha.terms.refusals import SITE_CHANGING, refusal
 
 _OWN_ERRORS: Final = (NotMet, CantTell, NoEffect, PreflightRefused, SiteError, UnsafeTarget)
 """These end only the copy that they concern."""
+_LATE_PORTS: Final = 240.0
+"""Seconds after its first start for which we try a copy's ports, if we don't know which to expect."""
 
 
 @dataclass(slots=True)
@@ -190,9 +192,12 @@ class Member(OneCopy):
         is_new_boot = not self._starts[-1].booted and (self.watch is None or self.watch.at < self.started_at)
         watch = self.watch = watch_of(self._observer, self.copy)
         hold = self._clock.deadline(self._hold)
+        late_ports = self._clock.deadline(0.0 if self.first_wait_ended else _LATE_PORTS)
 
         def ask(_: Observer) -> Answer:
             answer = watch.look()
+            if answer.verdict == "yes" and self.has_unknown_ports and not late_ports.expired():
+                return no(f"{answer.saw} so far")
             if not (hold.expired() and self.lacks_a_service):
                 return answer
             is_not_enabled = watch.services is not None and bool(watch.services.not_enabled)

@@ -145,6 +145,12 @@ def test_a_slow_service_isnt_taken_for_one_that_waits():
 
 
 @pytest.mark.slow
+def test_a_late_port_of_a_vm_without_an_agent_counts():
+    outcome = restored(guest("vm:101", agent=False) | {"services": [{"port": 8080, "late": 200}]}, within="10 min")
+    assert boots(outcome)["vm:101"]["high"] >= 210
+
+
+@pytest.mark.slow
 def test_copies_that_dont_fit_together_boot_in_turns_but_with_as_many_as_ha_starts():
     guests = [guest(f"vm:10{number}", memory="20 GiB", memory_used="1 GiB") for number in (1, 2, 3)]
     outcome = restored(*guests, boots_slow_down=1.0)
