@@ -83,7 +83,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption(
         "--pveha-keep-going", action="store_true", help="on a simulated cluster, run riskier tests after a failure, too"
     )
-    group.addoption("--pveha-real-only", action="store_true", help="refuse a simulated cluster")
+    group.addoption("--pveha-real-only", action="store_true", help="refuse a simulated cluster, for example in CI")
     group.addoption("--pveha-reports", metavar="DIR", help="where run folders go (default: reports/ beside the config)")
     group.addoption(
         "--pveha-signing-key",
