@@ -36,12 +36,11 @@ from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.planning.alerts import ask_alerts
 from pytest_pveha.run.planning.answer import PreflightAnswer, answer_to
 from pytest_pveha.run.planning.documents import ask_papers
-from pytest_pveha.run.planning.losses import ask_losses
 from pytest_pveha.run.planning.other_runs import ask_others
 from pytest_pveha.run.planning.pins import laid_out
 from pytest_pveha.run.planning.predictions import PREDICTIONS
 from pytest_pveha.run.planning.prerequisites import TEST_GUESTS, ask_faults, ask_trials, not_laid_out
-from pytest_pveha.run.planning.readiness import ask_configuration
+from pytest_pveha.run.planning.readiness import ask_configuration, ask_losses
 from pytest_pveha.run.planning.rights import ask_rights
 from pytest_pveha.run.planning.room import ask_copies, ask_evacuations
 from pytest_pveha.run.present import PresentSite, read_site

@@ -5,7 +5,7 @@ Yields one line per finding. They only block tests that restore backups.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import partial
 
 from pytest_pveha.errors import AuthRefused, ProtocolError
@@ -27,25 +27,22 @@ def ask_backups(observer: Observer) -> Iterator[PreflightAnswer]:
     backups, pbs = observer.site.backups, observer.site.pbs
     if backups is None or pbs is None:  # warnings() in check.py reports what can't be checked then
         return
-    server = _asked(f"Backup server {pbs.address}", partial(_version, observer, pbs))
+    server = answer_to(
+        f"Backup server {pbs.address}",
+        lambda: yes(f"Proxmox Backup Server {pbs.version()}, with the certificate that the inventory pins"),
+        blocks=False,
+    )
     yield server
     if server.verdict != "yes":
         return
-    yield _asked(f"Datastore {pbs.datastore}", partial(_usage, observer, pbs))
-    yield _asked(f"Our token on datastore {pbs.datastore}", partial(_rights, observer, pbs))
-    yield _asked(f"Storage {backups.block.storage} of the cluster", partial(_storage_matches, observer, backups, pbs))
+    yield answer_to(f"Datastore {pbs.datastore}", partial(_usage, pbs), blocks=False)
+    yield answer_to(f"Our token on datastore {pbs.datastore}", partial(_rights, pbs), blocks=False)
+    yield answer_to(
+        f"Storage {backups.block.storage} of the cluster", partial(_storage_matches, backups, pbs), blocks=False
+    )
 
 
-def _asked(what: str, ask: Callable[[], Answer]) -> PreflightAnswer:
-    return answer_to(what, ask, blocks=False)
-
-
-def _version(observer: Observer, pbs: Pbs) -> Answer:
-    version = pbs.version()
-    return yes(f"Proxmox Backup Server {version}, with the certificate that the inventory pins")
-
-
-def _usage(observer: Observer, pbs: Pbs) -> Answer:
+def _usage(pbs: Pbs) -> Answer:
     """Say whether the datastore exists, and is less than ``FULL``."""
     try:
         total, used = pbs.usage()
@@ -66,7 +63,7 @@ def _usage(observer: Observer, pbs: Pbs) -> Answer:
     return yes(usage)
 
 
-def _rights(observer: Observer, pbs: Pbs) -> Answer:
+def _rights(pbs: Pbs) -> Answer:
     """Say whether our token may see all backups on the datastore, and mention rights that could destroy them."""
     held = pbs.rights()
     if AUDIT not in held:
@@ -81,7 +78,7 @@ def _rights(observer: Observer, pbs: Pbs) -> Answer:
     return yes(AUDIT)
 
 
-def _storage_matches(observer: Observer, backups: Backups, pbs: Pbs) -> Answer:
+def _storage_matches(backups: Backups, pbs: Pbs) -> Answer:
     """Check that the cluster writes its backups where the inventory expects them."""
     configured = backups.storage()
     if configured.get("type") != "pbs":

@@ -12,7 +12,7 @@ from pytest_pveha.handles.wire.ssh import BANNED
 from pytest_pveha.readiness.check import REGISTERED
 from pytest_pveha.readiness.storage import OFFLINE, REACTIVATE
 from pytest_pveha.run.planning.answer import PreflightAnswer
-from pytest_pveha.run.planning.losses import WHAT as INTERLOCK
+from pytest_pveha.run.planning.readiness import WHAT as INTERLOCK
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.refusals import NO_STORAGE
 

@@ -10,10 +10,10 @@ from pathlib import Path
 
 from pytest_pveha.cli.commands import init, sim
 from pytest_pveha.cli.describe.draft import Draft, by_id
-from pytest_pveha.cli.describe.files import data_of, record_of, replace
+from pytest_pveha.cli.describe.files import data_of, record_of
 from pytest_pveha.cli.describe.rehearsal import rehearsal
 from pytest_pveha.cli.describe.yaml_text import YamlText
-from pytest_pveha.cli.output import prose, say
+from pytest_pveha.cli.output import prose, say, write_file
 from pytest_pveha.handles.sim_client.process import Embedded, start, start_or_attach
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.logbook.lease import Lease
@@ -40,7 +40,7 @@ def describe(cluster: Path, inventory: Path, show: Callable[[str], None]) -> Non
         show(" ".join(["pveha", *words]))
         try:
             init.run(_init_options([*words, "--no-questions", *credentials]))
-            replace(inventory, _as_simulated(inventory, cluster))
+            write_file(inventory, _as_simulated(inventory, cluster).encode())
         except BaseException:
             inventory.unlink(missing_ok=True)  # its addresses end with this site
             raise

@@ -6,16 +6,18 @@ import argparse
 import dataclasses
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from pytest_pveha.cli.output import say
+from pytest_pveha.cli.describe import describe
+from pytest_pveha.cli.describe.access import KNOWN_HOSTS, SSH_PORT, Access
+from pytest_pveha.cli.describe.changes import InventoryChange, apply, changes, only_listed
+from pytest_pveha.cli.describe.draft import Draft, by_id, value_at
+from pytest_pveha.cli.describe.files import data_of, record_of, record_text, recorded, updated
+from pytest_pveha.cli.describe.forwards import Forwards
+from pytest_pveha.cli.output import say, write_file
 from pytest_pveha.errors import UsageError
-
-if TYPE_CHECKING:
-    from pytest_pveha.cli.describe.access import Access
-    from pytest_pveha.cli.describe.changes import InventoryChange
-    from pytest_pveha.cli.describe.draft import Draft
-    from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory import InventoryFile, load
+from pytest_pveha.inventory.values import host_port
 
 UNCHANGED, WRITTEN, CHANGED, CANT_TELL = 0, 0, 1, 6
 
@@ -25,17 +27,11 @@ def update(path: Path, options: argparse.Namespace) -> int:
 
     With ``--write``, bring the inventory and that record up to date. Return the exit code.
     """
-    from pytest_pveha.cli.describe.changes import changes
-    from pytest_pveha.cli.describe.describe import describe
-    from pytest_pveha.cli.describe.draft import Draft, by_id
-    from pytest_pveha.cli.describe.files import data_of, record_of, record_text, recorded, replace
-    from pytest_pveha.inventory import load
-
     inventory = load(path)
     inventory_data, old_record = by_id(data_of(path)), recorded(path)
     forwards = options.forwards or _recorded_forwards(old_record)
     way_in = _way_in(inventory, forwards, options, old_record["inventory"] if old_record else inventory_data)
-    description = describe(way_in, trusted=lambda draft: None, say=lambda what: None, any_size=True)
+    description = describe.describe(way_in, trusted=lambda draft: None, say=lambda what: None, any_size=True)
     if old_record is None:
         say(f"{record_of(path)} is missing, so the cluster is compared with the inventory itself")
         old_inventory, old_simulator = _common(inventory_data, description.draft.data), description.simulator
@@ -52,7 +48,7 @@ def update(path: Path, options: argparse.Namespace) -> int:
         count = _write_changes(path, inventory, inventory_data, inventory_changes, description.draft)
         record: dict[str, Any] = {"forwards": str(forwards)} if forwards else {}
         record |= {"inventory": _new_record(old_inventory, description.draft), "simulator": description.simulator}
-        replace(record_of(path), record_text(record))
+        write_file(record_of(path), record_text(record).encode())
         say(f"written: {path} ({count} changes), {record_of(path)}")
         return WRITTEN
     if inventory_changes or simulator_changes:
@@ -69,8 +65,6 @@ def _recorded_forwards(record: Mapping[str, Any] | None) -> Path | None:
 
 def _doubt_vanished_bmcs(old_inventory: Mapping[str, Any], now: Draft) -> None:
     """Mark each BMC that its node no longer shows as unread, not as removed: the node may only lack ipmitool."""
-    from pytest_pveha.cli.describe.draft import value_at
-
     for name in now.without_bmc:
         if value_at(old_inventory, ("nodes", name, "bmc")):
             now.unread.setdefault(("nodes", name, "bmc"), "the node shows no BMC any more")
@@ -78,15 +72,12 @@ def _doubt_vanished_bmcs(old_inventory: Mapping[str, Any], now: Draft) -> None:
 
 def _write_changes(path: Path, inventory: InventoryFile, data: Any, changed: list[InventoryChange], now: Draft) -> int:
     """Write the changes into the inventory, except where the user has edited it. Return how many were written."""
-    from pytest_pveha.cli.describe.changes import apply, only_listed
-    from pytest_pveha.cli.describe.files import replace, updated
-
     needs_no_guest_list = inventory.model.find_guests is not None or inventory.model.standby is not None
     to_apply, edited_by_hand = apply(only_listed(changed, data) if needs_no_guest_list else changed, data)
     for change in edited_by_hand:
         say(f"kept as it is in {path}: {'.'.join(change.where)}")
     if to_apply:
-        replace(path, updated(path, to_apply, now))
+        write_file(path, updated(path, to_apply, now).encode())
     return len(to_apply)
 
 
@@ -117,10 +108,6 @@ def access(inventory: InventoryFile, forwards: Path | None, renewed: str | None)
     Args:
         renewed: the fingerprint of a certificate that isn't in the inventory yet.
     """
-    from pytest_pveha.cli.describe.access import KNOWN_HOSTS, SSH_PORT, Access
-    from pytest_pveha.cli.describe.forwards import Forwards
-    from pytest_pveha.inventory.values import host_port
-
     api = inventory.model.cluster.api
     if inventory.simulated or api is None or api.token_id is None or api.token_secret is None:
         raise UsageError(
@@ -163,15 +150,12 @@ def _common(written: Any, found: Any) -> Any:
     return written
 
 
-def _new_record(before: Mapping[str, Any], now: Any) -> dict[str, Any]:
+def _new_record(before: Mapping[str, Any], now: Draft) -> dict[str, Any]:
     """Return the new record: what was found now, and of what couldn't be read, what was found before."""
-    from pytest_pveha.cli.describe.draft import value_at
-
     for where in now.unread:
         if (old := value_at(before, where)) is not None:
             now.put(*where, value=old)
-    data: dict[str, Any] = now.data
-    return data
+    return now.data
 
 
 def _without_daily_changes(copy: Mapping[str, Any]) -> dict[str, Any]:

@@ -1,13 +1,16 @@
-"""Print lines without control characters, because names in sites and files could contain them."""
+"""Write what commands put out. Printed lines have no control characters, which names in sites could contain."""
 
 from __future__ import annotations
 
 import shutil
 import sys
 from collections.abc import Iterable
+from pathlib import Path
 
+from pytest_pveha.errors import UsageError
 from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.terms.words import clean
+from pytest_pveha.whole_files import rewrite
 
 COLUMN = 12
 
@@ -54,3 +57,11 @@ def complain(text: str, *, prefix: str = "pveha: ") -> None:
         if sys.stderr.isatty() and not line.startswith(" "):
             rows = wrapped(line, shutil.get_terminal_size().columns, 2)
         print(*rows, sep="\n", file=sys.stderr, flush=True)
+
+
+def write_file(path: Path, content: bytes) -> None:
+    """Replace a file atomically, and keep its permissions. UsageError if it can't be written."""
+    try:
+        rewrite(path, content)
+    except OSError as error:
+        raise UsageError(f"{path}: cannot be written: {error.strerror}") from None

@@ -1,4 +1,4 @@
-"""The start of pytest's command line, for every command that runs pytest."""
+"""For every command that runs pytest: the start of its command line, and the run folders that it leaves."""
 
 from __future__ import annotations
 
@@ -52,3 +52,14 @@ def _is_here(word: str) -> bool:
         return Path(file_of(word)).exists()
     except (OSError, ValueError):  # a long expression for -k is no file name
         return False
+
+
+def pytest_on(inventory: Path, reports: Path, marks: str) -> list[str]:
+    """Return the command line that runs the tests with these marks on a site."""
+    words = [f"--pveha-inventory={inventory.absolute()}", f"--pveha-reports={reports.absolute()}", "-m", marks]
+    return [*pytest_command(()), *words]
+
+
+def run_folders(site: Path) -> list[Path]:
+    """Return the folders in ``reports/SITE`` that have a verdict."""
+    return [path.parent for path in site.glob("*/verdict.json") if not path.parent.is_symlink()]

@@ -14,6 +14,8 @@ from pytest_pveha.errors import InventoryError, UsageError
 if TYPE_CHECKING:
     from pytest_pveha.inventory import InventoryFile
 
+UNUSABLE = 4
+"""The exit code if an inventory can't be read."""
 _ENDINGS = (".yml", ".yaml")
 
 

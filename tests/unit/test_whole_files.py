@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.cli.describe.files import replace, write_new
+from pytest_pveha.cli.describe.files import write_new
+from pytest_pveha.cli.output import write_file
 from pytest_pveha.errors import UsageError
 from pytest_pveha.logbook.evidence.manifest import write_durably
 from pytest_pveha.results.comparison.baseline import pin
@@ -43,7 +44,7 @@ def test_init_leaves_no_half_inventory(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "write",
     [
-        pytest.param(lambda path: replace(path, TEXT), id="update"),
+        pytest.param(lambda path: write_file(path, TEXT.encode()), id="update"),
         pytest.param(lambda path: write_durably(path, TEXT), id="signature"),
         pytest.param(lambda path: pin(path.with_name("20260102T080000Z-0a1b2c3d")), id="pin"),
     ],

@@ -6,17 +6,15 @@ import re
 import textwrap
 from collections.abc import Iterator, Sequence
 from itertools import zip_longest
-from typing import TYPE_CHECKING
 
+from pytest_pveha.cli.assess.assessment import Assessment
 from pytest_pveha.cli.runbook.ways_out import WayOut
+from pytest_pveha.run.forecast.what_if import FailureRow
 from pytest_pveha.terms.counts import counted
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.lists import abridged
 from pytest_pveha.terms.words import moment, short
-
-if TYPE_CHECKING:
-    from pytest_pveha.cli.assess.assessment import Assessment
-    from pytest_pveha.run.forecast.what_if import FailureRow
-    from pytest_pveha.terms.finding import Finding
 
 SHOWN = 3
 """How many findings of one problem, or reasons for can't tell, the terminal shows."""
@@ -68,10 +66,8 @@ def coverage(result: Assessment) -> str:
 
 def alike(rows: Sequence[FailureRow]) -> list[tuple[list[str], FailureRow]]:
     """Group the rows that say the same, as Ceph's hosts often do. Return each group's titles with its first row."""
-    titles: dict[object, tuple[list[str], FailureRow]] = {}
-    for row in rows:
-        titles.setdefault((row.kind, row.sentences, row.single_point), ([], row))[0].append(row.title)
-    return list(titles.values())
+    groups = grouped(rows, lambda row: (row.kind, row.sentences, row.single_point))
+    return [([row.title for row in group], group[0]) for group in groups.values()]
 
 
 def status_line(result: Assessment) -> str:

@@ -53,7 +53,11 @@ def run(options: argparse.Namespace) -> int:
         return _list(inbox.run, [f"{asked.command} done|refuse: {asked.text}" for asked in inbox.open() if asked.heard])
     question = inbox.question(options.step)
     if question is None or question.settled or not question.heard:  # ``heard``: the run still lives
-        return _too_late(inbox.run, options.step)
+        say(
+            f"run {inbox.run} isn't waiting for {options.step}: it never asked, or the question is closed. Leave all "
+            f"power cables plugged in, or plug them back in; to list open questions, type: pveha answer {inbox.run}"
+        )
+        return NOBODY_ASKS
     word, user = MEANINGS[options.word], options.by or login()
     said = inbox.say(options.step, word, user)
     if (said.word, said.user) != (word, user):
@@ -91,11 +95,3 @@ def _elsewhere(inventory: Path, run: str, step: str | None) -> int:
     host = record.about.get("host", "the machine that asked")
     say(f"answer on {host}; if it is dead, type here: pveha heal --inventory {shell_word(inventory)}")
     return ANSWERED
-
-
-def _too_late(run: str, step: str) -> int:
-    say(
-        f"run {run} isn't waiting for {step}: it never asked, or the question is closed. Leave all power cables "
-        f"plugged in, or plug them back in; to list open questions, type: pveha answer {run}"
-    )
-    return NOBODY_ASKS

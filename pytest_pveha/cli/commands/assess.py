@@ -8,20 +8,19 @@ import os
 import re
 import shutil
 import sys
-from collections.abc import Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, closing, redirect_stdout
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pytest_pveha.cli.commands.init import TOKEN, api_endpoint, ssh_jump
-from pytest_pveha.cli.output import complain, say
+from pytest_pveha.cli.output import complain, say, write_file
 from pytest_pveha.cli.questions import confirm
+from pytest_pveha.cli.site_options import TOKEN, api_endpoint, ssh_jump
+from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import PvehaError, UsageError, printable
 
 if TYPE_CHECKING:
     from pytest_pveha.cli.assess.assessment import Assessment
     from pytest_pveha.cli.assess.ways_in import WayIn
-    from pytest_pveha.clock import Clock
     from pytest_pveha.handles.wire.piped_shell import RootAccess
 
 EXITS = {"ok": 0, "warning": 0, "fail": 1, "unknown": 6}
@@ -89,7 +88,7 @@ def run(options: argparse.Namespace) -> int:
             raise UsageError(f"{options.html.parent}: there is no such folder; make it first")
         result = _assess(options)
         if options.html is not None:
-            write_page(options.html, page.page(result))
+            write_file(options.html, page.page(result).encode())
     except PvehaError as error:
         if not options.monitoring:
             raise
@@ -108,20 +107,10 @@ def run(options: argparse.Namespace) -> int:
     return code
 
 
-def write_page(path: Path, page: str) -> None:
-    from pytest_pveha.whole_files import rewrite
-
-    try:
-        rewrite(path, page.encode())
-    except OSError as error:
-        raise UsageError(f"{path}: cannot be written: {error.strerror}") from None
-
-
 def _assess(options: argparse.Namespace) -> Assessment:
     """Assess the target by the way that fits its kind. UsageError for an option of another kind of target."""
     from pytest_pveha import extensions
     from pytest_pveha.cli.assess.assessment import assess_cluster, assess_inventory
-    from pytest_pveha.clock import LiveClock
     from pytest_pveha.inventory import load
 
     kind, clock = _kind(options.target), LiveClock()
@@ -131,7 +120,7 @@ def _assess(options: argparse.Namespace) -> Assessment:
                 f"--{given.replace('_', '-')} is for {options_kind}, and the target is {kind}; leave it out"
             )
     extensions.load()
-    with progress(clock, silent=options.quiet or options.monitoring) as tell:
+    with closing(Progress(clock, silent=options.quiet or options.monitoring)) as tell:
         if kind == "an inventory":
             return assess_inventory(load(Path(options.target)), options.reports or Path("reports"), tell)
         with _by_token(options, clock) if kind == "the API" else as_root_at(options, clock, tell, "assess") as way:
@@ -149,7 +138,7 @@ def _kind(target: str | None) -> str:
 
 
 def as_root_at(
-    options: argparse.Namespace, clock: Clock, tell: _Progress, command: str
+    options: argparse.Namespace, clock: Clock, tell: Progress, command: str
 ) -> AbstractContextManager[WayIn]:
     """Return a context manager for root access to the cluster: by SSH to the target, or on this node without one."""
     from pytest_pveha.cli.assess.ways_in import as_root
@@ -216,9 +205,7 @@ def _may_ask() -> bool:
 
 def _confirmed(host: str, port: int, clock: Clock) -> str:
     """Return the fingerprint of the certificate that the API shows, once the user has confirmed it."""
-    from contextlib import redirect_stdout
-
-    from pytest_pveha.cli.describe.access import CONTACT
+    from pytest_pveha.cli.describe.node_addresses import CONTACT
     from pytest_pveha.handles.wire.first_contact import certificate
 
     shown = certificate(host, port, clock, clock.deadline(CONTACT))
@@ -232,19 +219,10 @@ def _confirmed(host: str, port: int, clock: Clock) -> str:
     return shown
 
 
-@contextmanager
-def progress(clock: Clock, *, silent: bool) -> Iterator[_Progress]:
-    shown = _Progress(clock, silent)
-    try:
-        yield shown
-    finally:
-        shown.clear()
-
-
-class _Progress:
+class Progress:
     """Shows on standard error what is being read: in one line on a terminal, and every ten seconds in a log."""
 
-    def __init__(self, clock: Clock, silent: bool) -> None:
+    def __init__(self, clock: Clock, *, silent: bool) -> None:
         self._clock, self._silent = clock, silent
         self._next = clock.deadline(_PATIENCE)
         self._shown = False
@@ -261,6 +239,6 @@ class _Progress:
             self._next = self._clock.deadline(_PATIENCE)
             complain(what, prefix="")
 
-    def clear(self) -> None:
+    def close(self) -> None:
         if self._shown:
             print("\r\x1b[K", end="", file=sys.stderr, flush=True)

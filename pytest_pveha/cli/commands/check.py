@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import COLUMN, instructions, prose, say
+from pytest_pveha.clock import LiveClock
 from pytest_pveha.results.report.repairs import repair_lines
 from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.terms.counts import counted
@@ -91,7 +92,6 @@ def _repairs(site: InventoryFile, look: PresentSite) -> Sequence[Repair]:
     """Return the list of repairs, with what the runs in the default folder have found."""
     from pytest_pveha.acceptance.repairs import repairs
     from pytest_pveha.acceptance.status import status_with
-    from pytest_pveha.clock import LiveClock
 
     return repairs(status_with(Path("reports"), site, look, LiveClock().utc()), look.repairs)
 
@@ -261,7 +261,6 @@ def _ready_line(all_answers: list[PreflightAnswer]) -> str:
 
 def consent(site: InventoryFile) -> str:
     """Describe the inventory's consent in one line: what it grants, or why it is missing or would be refused."""
-    from pytest_pveha.clock import LiveClock
     from pytest_pveha.inventory import consent_refusal
 
     given = site.model.consent

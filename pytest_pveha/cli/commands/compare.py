@@ -45,8 +45,7 @@ def run(options: argparse.Namespace) -> int:
         _pin(old, pin=options.pin)
     if options.new is None:
         return NOT_WORSE
-    new = folder_of(options.new).resolve()
-    return _compare(old, new)
+    return _compare(old, folder_of(options.new).resolve())
 
 
 def _pin(old: Path, *, pin: bool) -> None:

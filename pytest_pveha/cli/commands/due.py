@@ -8,14 +8,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import complain, say
-from pytest_pveha.cli.sites import add_sites, load_sites
+from pytest_pveha.cli.sites import UNUSABLE, add_sites, load_sites
 from pytest_pveha.errors import UsageError
 from pytest_pveha.whole_files import rewrite
 
 if TYPE_CHECKING:
     from pytest_pveha.results.overview.site import SiteStatus
 
-NOTHING_DUE, SOMETHING_DUE, UNUSABLE = 0, 1, 4
+NOTHING_DUE, SOMETHING_DUE = 0, 1
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

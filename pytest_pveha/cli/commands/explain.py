@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from pytest_pveha.cli.output import instructions
 from pytest_pveha.errors import UsageError
 from pytest_pveha.terms.pytest_ids import without_file
+from pytest_pveha.terms.words import capital, scenario, sentence
 
 if TYPE_CHECKING:
     from pytest_pveha.terms.finding import Code
@@ -42,7 +43,6 @@ def run(options: argparse.Namespace) -> int:
     from pytest_pveha import extensions
     from pytest_pveha.run.planning import catalogue
     from pytest_pveha.run.planning.codes import closest, every_code
-    from pytest_pveha.terms.words import scenario
 
     extensions.load()
     name = options.code.strip().removeprefix("[").removesuffix("]") if options.code.startswith("[") else options.code
@@ -63,8 +63,6 @@ def run(options: argparse.Namespace) -> int:
 
 def _of_code(code: Code) -> Iterator[str]:
     """Yield the lines that explain a code: meaning, level and remedy, and the YAML that accepts it."""
-    from pytest_pveha.terms.words import capital, sentence
-
     yield f"{code.name}: {sentence(code.meaning)}"
     yield f"level:  {code.level}: {_EFFECTS[code.level]}"
     if code.remedy:

@@ -6,14 +6,15 @@ import argparse
 import json
 import os
 import re
-from contextlib import suppress
+from contextlib import closing, suppress
 from datetime import UTC, datetime, time, timedelta
 from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pytest_pveha.cli.commands.assess import as_root_at, progress, write_page
-from pytest_pveha.cli.output import complain, say
+from pytest_pveha.cli.commands.assess import Progress, as_root_at
+from pytest_pveha.cli.output import complain, say, write_file
+from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import UsageError
 
 if TYPE_CHECKING:
@@ -55,7 +56,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 def run(options: argparse.Namespace) -> int:
     """Print the outages; return the exit code."""
     from pytest_pveha import extensions
-    from pytest_pveha.clock import SECOND, LiveClock
     from pytest_pveha.incident import files, outages, page, stored, text
     from pytest_pveha.inventory import load
     from pytest_pveha.run.result_files import ResultFiles
@@ -76,7 +76,7 @@ def run(options: argparse.Namespace) -> int:
         result = _over_ssh(options, since)
     sealed = stored.keep(result, evidence) if evidence else []
     if options.html:
-        write_page(options.html, page.page(result))
+        write_file(options.html, page.page(result).encode())
     lines = json.dumps(stored.to_json(result), indent=1).split("\n") if options.json else text.terminal(result)
     for line in lines:
         say(line)
@@ -142,7 +142,6 @@ def parse_since(text: str, now: float) -> float:
 
 def _over_ssh(options: argparse.Namespace, since: float) -> Incident:
     """Read the nodes' journals as root, by SSH or on this node, and return the outages since then (epoch s)."""
-    from pytest_pveha.clock import LiveClock
     from pytest_pveha.handles.cluster.cluster import Cluster
     from pytest_pveha.handles.guests.guest import Nodes
     from pytest_pveha.handles.node import Node
@@ -150,7 +149,7 @@ def _over_ssh(options: argparse.Namespace, since: float) -> Incident:
 
     clock = LiveClock()
     options.target = next(iter(options.sources), None)  # ``as_root_at`` logs in there
-    with progress(clock, silent=False) as tell, as_root_at(options, clock, tell, "incident") as way:
+    with closing(Progress(clock, silent=False)) as tell, as_root_at(options, clock, tell, "incident") as way:
         tell("searching the journals")
         nodes = Nodes(Node(name, shell, None, clock, ()) for name, shell in way.shells.items())
         result = of_cluster(Cluster(way.api), nodes, clock, since)
@@ -160,7 +159,6 @@ def _over_ssh(options: argparse.Namespace, since: float) -> Incident:
 
 def _of_inventory(inventory: InventoryFile, reports: Path, since: str) -> Incident:
     """Return the outages of the inventory's site, compared with its RTOs and with the times that its runs measured."""
-    from pytest_pveha.clock import SECOND
     from pytest_pveha.incident.live import add_inventory, of_cluster
     from pytest_pveha.results.history.history import history
     from pytest_pveha.run.forecast.track_record import measured

@@ -5,10 +5,8 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
-from pytest_pveha.cli.sites import add_sites, load_sites
+from pytest_pveha.cli.sites import UNUSABLE, add_sites, load_sites
 from pytest_pveha.errors import UsageError
-
-UNUSABLE = 4
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

@@ -13,6 +13,7 @@ from tempfile import NamedTemporaryFile
 from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import prose, say
+from pytest_pveha.cli.pytest_command import pytest_command, with_paths
 from pytest_pveha.errors import UsageError
 from pytest_pveha.terms.permissions import OPTIONS, guest_ids, pytest_option
 from pytest_pveha.terms.production import MODES
@@ -199,15 +200,11 @@ def planned_run(options: argparse.Namespace) -> str:
 
 def command(options: argparse.Namespace) -> list[str]:
     """Return pytest's command line, with the arguments of the planned run."""
-    from pytest_pveha.cli.pytest_command import pytest_command
-
     return [*pytest_command(options.tests), *arguments(options)]
 
 
 def arguments(options: argparse.Namespace) -> list[str]:
     """Return the arguments that make pytest print this plan."""
-    from pytest_pveha.cli.pytest_command import with_paths
-
     words = ["--pveha-plan", f"--pveha-inventory={options.inventory.absolute()}", "-m", options.m]
     words += [f"-k={options.k}"] if options.k else []
     words += [f"--pveha-scope={options.scope}"] if options.scope else []

@@ -17,14 +17,12 @@ from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.commands.soak import exit_code
 from pytest_pveha.cli.output import row, say
-from pytest_pveha.cli.pytest_process import pytest_on, run_folders
-from pytest_pveha.cli.sites import add_sites, load_sites
+from pytest_pveha.cli.pytest_command import pytest_on, run_folders
+from pytest_pveha.cli.sites import UNUSABLE, add_sites, load_sites
 from pytest_pveha.errors import UsageError
 
 if TYPE_CHECKING:
     from pytest_pveha.inventory import InventoryFile
-
-UNUSABLE = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,14 +67,11 @@ def run(options: argparse.Namespace) -> int:
         for ended in _Pool(options.jobs, options.reports, _environment(place)).run(sites):
             codes.append(ended.code)
             verdicts[ended.verdict or f"exit code {ended.code}"] += 1
-            row((ended.verdict or "NO VERDICT").partition(" (")[0].upper(), _line(ended))
+            folder = f"  {ended.folder}" if ended.folder else ""
+            row((ended.verdict or "NO VERDICT").partition(" (")[0].upper(), f"{ended.site}: {ended.why}{folder}")
     counted = ", ".join(f"{number} {verdict}" for verdict, number in verdicts.most_common())
     say(f"{len(sites)} cluster{'' if len(sites) == 1 else 's'}: {counted or 'no inventory could be used'}")
     return exit_code(codes)
-
-
-def _line(ended: ReadinessResult) -> str:
-    return f"{ended.site}: {ended.why}" + (f"  {ended.folder}" if ended.folder else "")
 
 
 def _environment(place: str) -> dict[str, str]:

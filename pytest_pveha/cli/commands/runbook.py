@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
-from pytest_pveha.cli.output import say
+from pytest_pveha.cli.output import say, write_file
 from pytest_pveha.errors import UsageError
 
 
@@ -41,7 +41,6 @@ def run(options: argparse.Namespace) -> int:
     from pytest_pveha.results.report import stalls
     from pytest_pveha.run.found_guests import with_found_guests
     from pytest_pveha.run.read_only import visited
-    from pytest_pveha.whole_files import rewrite
 
     extensions.load()
     inventory = load(options.inventory)
@@ -57,10 +56,7 @@ def run(options: argparse.Namespace) -> int:
     with visited(inventory, probes=False) as site:
         content = draft(inventory, site, past, signed)
     _refuse_taken(path)  # somebody may have saved it meanwhile
-    try:
-        rewrite(path, content)
-    except OSError as error:
-        raise UsageError(f"{path}: cannot be written: {error.strerror}") from None
+    write_file(path, content)
     say(f"Wrote {path}. Review it, and fill in the {content.count(GAP.encode())} gaps marked {GAP}.")
     say("Then enter it, and who has read it, in the inventory's block `organisation`.")
     return 0

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 from pytest_pveha import linux
 from pytest_pveha.cli.output import complain, say
 from pytest_pveha.errors import SiteError, UsageError
+from pytest_pveha.terms.pasting import shell_word
 
 if TYPE_CHECKING:
     from pytest_pveha.handles.sim_client.process import Embedded
@@ -206,24 +207,24 @@ def _tell(site: Embedded, inventory: InventoryFile, speed: float) -> None:
         say()
         say(name)
         say(
-            f"  curl --cacert {_word(site.runtime / 'ca.pem')} "
-            f'-H {authorization}"$(cat {_word(site.runtime / "token")})" '
+            f"  curl --cacert {shell_word(site.runtime / 'ca.pem')} "
+            f'-H {authorization}"$(cat {shell_word(site.runtime / "token")})" '
             f"https://{endpoint}/api2/json/cluster/status"
         )
         say(
-            f"  ssh -i {_word(node.ssh.key_file)} -o UserKnownHostsFile={_word(known)} -o IdentitiesOnly=yes "
-            f"-p {node.ssh.port} {node.ssh.user}@{node.address} pvecm status"
+            f"  ssh -i {shell_word(str(node.ssh.key_file))} -o UserKnownHostsFile={shell_word(known)} "
+            f"-o IdentitiesOnly=yes -p {node.ssh.port} {node.ssh.user}@{node.address} pvecm status"
         )
         if node.bmc is not None and node.bmc.driver == "redfish":
             say(
-                f"  curl --cacert {_word(site.runtime / 'ca.pem')} "
-                f'-u {node.bmc.user}:"$(cat {_word(site.runtime / "bmc-password")})" '
+                f"  curl --cacert {shell_word(site.runtime / 'ca.pem')} "
+                f'-u {node.bmc.user}:"$(cat {shell_word(site.runtime / "bmc-password")})" '
                 f"https://{node.bmc.address}:{node.bmc.port}/redfish/v1/Systems"
             )
         elif isinstance(node.bmc, Ipmi):
             say(
                 f"  ipmitool -I lanplus -H {node.bmc.address} -p {node.bmc.port} -U {node.bmc.user} "
-                f"-f {_word(site.runtime / 'bmc-password')} -C {node.bmc.cipher} -L {node.bmc.privilege} "
+                f"-f {shell_word(site.runtime / 'bmc-password')} -C {node.bmc.cipher} -L {node.bmc.privilege} "
                 "chassis power status"
             )
     say()
@@ -250,7 +251,3 @@ def init_arguments(site: Embedded) -> list[str]:
     for option, name in files.items():
         words += [option, str(site.runtime / name)]
     return words
-
-
-def _word(path: object) -> str:
-    return shlex.quote(str(path))

@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any
 
 from pytest_pveha.cli.output import complain, row, say
-from pytest_pveha.cli.pytest_process import run_folders
+from pytest_pveha.cli.pytest_command import pytest_command, run_folders, with_paths
 from pytest_pveha.errors import UsageError
-from pytest_pveha.terms.durations import elapsed
+from pytest_pveha.terms.durations import elapsed, length
 from pytest_pveha.terms.purposes import NIGHT
 from pytest_pveha.whole_files import rewrite
 
@@ -97,8 +97,6 @@ def run(options: argparse.Namespace) -> int:
 
 def command(options: argparse.Namespace, number: int) -> list[str]:
     """Return pytest's command line for the run with that ``number``, from 0. Each campaign gets the next seed."""
-    from pytest_pveha.cli.pytest_command import pytest_command, with_paths
-
     words = [f"--pveha-inventory={options.inventory.absolute()}", f"--pveha-reports={options.reports.absolute()}"]
     words += ["-m", options.m] + ([f"-k={options.k}"] if options.k else [])
     if options.campaign is not None:
@@ -126,10 +124,10 @@ def _run_pytest(words: Sequence[str], reports: Path) -> FinishedRun:
             stopped = True
             if type(end) is not KeyboardInterrupt:  # a subclass means SIGTERM or SIGHUP, which only we got
                 process.send_signal(signal.SIGTERM)
-    new_folders = [folder for folder in run_folders(reports) if folder not in earlier_folders]
+    new_folders = set(run_folders(reports)) - earlier_folders
     if not new_folders:
         return FinishedRun(None, code, {}, stopped)
-    folder = max(new_folders, key=lambda path: path.name)
+    folder = max(new_folders)
     return FinishedRun(folder, code, json.loads((folder / "verdict.json").read_text(encoding="utf-8")), stopped)
 
 
@@ -160,8 +158,6 @@ def summed(played: Sequence[FinishedRun]) -> dict[str, Any]:
 
 def summary_lines(total: dict[str, Any]) -> list[str]:
     """Return the summary as lines: tests that weren't always accepted, each with the first run that shows it."""
-    from pytest_pveha.terms.durations import length
-
     runs = Counter(run["verdict"] or f"exit code {run['code']}" for run in total["runs"])
     many = len(total["runs"])
     lines = [f"{many} run{'s' if many > 1 else ''} in {length(total['seconds'])} of cluster time: {_counted(runs)}"]

@@ -7,13 +7,11 @@ from datetime import datetime
 from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import say
-from pytest_pveha.cli.sites import add_sites, load_sites
+from pytest_pveha.cli.sites import UNUSABLE, add_sites, load_sites
 from pytest_pveha.errors import UsageError
 
 if TYPE_CHECKING:
     from pytest_pveha.results.overview.site import SiteStatus
-
-UNUSABLE = 4
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

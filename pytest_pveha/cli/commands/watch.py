@@ -135,7 +135,7 @@ def _open(
 
 def _provable(inventory: InventoryFile, reports: Path) -> list[dict[str, Any]]:
     """Let pytest list what the site's tests can prove, for the report's coverage. If that fails, warn and return []."""
-    from pytest_pveha.cli.pytest_process import pytest_on
+    from pytest_pveha.cli.pytest_command import pytest_on
     from pytest_pveha.hooks import provable
 
     words = [*pytest_on(inventory.path, reports, "destructive"), "--collect-only", "-qq", "-p", provable.__name__]

@@ -11,9 +11,7 @@ from typing import Any
 
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.forwards import Forwards, Place
-from pytest_pveha.cli.describe.node_addresses import API_PORT as API_PORT
-from pytest_pveha.cli.describe.node_addresses import CONTACT as CONTACT
-from pytest_pveha.cli.describe.node_addresses import AddressSearch
+from pytest_pveha.cli.describe.node_addresses import CONTACT, AddressSearch
 from pytest_pveha.clock import READ, Clock
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, UsageError
 from pytest_pveha.handles.cluster.cluster import Cluster

@@ -19,7 +19,7 @@ from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory import load
 from pytest_pveha.inventory.document import read
 from pytest_pveha.terms.pasting import shell_word
-from pytest_pveha.whole_files import rewrite, write_whole
+from pytest_pveha.whole_files import write_whole
 
 _HEAD = (
     "What `pveha init` found on the cluster. `pveha init --update` compares the cluster with it, and",
@@ -100,14 +100,6 @@ def keep_out_of_git(secret: Path) -> None:
             f"{path}: cannot be written ({error.strerror}), so git would take the secret {secret.name}; make it "
             "writable, or name another folder with --output"
         ) from None
-
-
-def replace(path: Path, text: str) -> None:
-    """Replace a file atomically, and keep its permissions."""
-    try:
-        rewrite(path, text.encode())
-    except OSError as error:
-        raise UsageError(f"{path}: cannot be written: {error.strerror}") from None
 
 
 def updated(path: Path, wanted: list[InventoryChange], now: Draft) -> str:

@@ -134,12 +134,8 @@ def _guest(source: Source, sid: str, storages: set[str]) -> dict[str, Any]:
     """Return the guest's entry for the simulator, with its HA settings and its first disk's simulated storage."""
     row, resource = source.guests[sid], source.ha.resources.get(sid)
     guest: dict[str, Any] = {"id": sid, "node": row.node}
-    if row.name:
-        guest["name"] = row.name
-    if row.tags:
-        guest["tags"] = list(row.tags)
-    if row.pool:
-        guest["pool"] = row.pool
+    labels = {"name": row.name, "tags": list(row.tags), "pool": row.pool}
+    guest |= {key: value for key, value in labels.items() if value}
     if row.memory >= _MIB:
         guest["memory"] = f"{row.memory // _MIB} MiB"
     if GuestId.of(sid).is_vm and sid in source.hardware and not has_agent(source.hardware[sid].config):

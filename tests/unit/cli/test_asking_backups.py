@@ -23,7 +23,7 @@ GIB = 2**30
 )
 def test_room_that_is_not_shown_is_not_room(total: int, used: int, verdict: str, said: str) -> None:
     """With Datastore.Read alone all figures are 0 (proxmox-backup 3.2.4, src/api2/admin/datastore.rs, status)."""
-    answer = _usage(fake_observer(), fake(Pbs, datastore="main", usage=(total * GIB, used * GIB)))
+    answer = _usage(fake(Pbs, datastore="main", usage=(total * GIB, used * GIB)))
     assert answer.verdict == verdict
     assert said in answer.saw
 
@@ -31,7 +31,7 @@ def test_room_that_is_not_shown_is_not_room(total: int, used: int, verdict: str,
 def test_a_datastore_that_is_refused_may_not_be_there() -> None:
     """The server asks for the privilege first, so that nobody learns what there is (same file)."""
     pbs = fake(Pbs, datastore="mian", usage=AuthRefused("the backup server refused it: permission check failed."))
-    answer = _usage(fake_observer(), pbs)
+    answer = _usage(pbs)
     assert (answer.verdict, "datastore list" in answer.saw) == ("no", True)
 
 

@@ -9,8 +9,9 @@ import pytest
 
 from pytest_pveha.cli.describe.changes import InventoryChange, apply, changes
 from pytest_pveha.cli.describe.draft import Draft, by_id
-from pytest_pveha.cli.describe.files import data_of, record_of, recorded, replace, updated, write_new
+from pytest_pveha.cli.describe.files import data_of, record_of, recorded, updated, write_new
 from pytest_pveha.cli.describe.forwards import Forwards
+from pytest_pveha.cli.output import write_file
 from pytest_pveha.errors import InventoryError, UsageError
 
 BEFORE = {
@@ -127,7 +128,7 @@ def test_no_file_is_overwritten(tmp_path: Path) -> None:
     with pytest.raises(UsageError, match="exists already, and no file is overwritten"):
         write_new(path, "b")
     assert path.read_text() == "a"
-    replace(path, "c")
+    write_file(path, b"c")
     assert (path.read_text(), path.stat().st_mode & 0o777) == ("c", 0o600)
     assert [entry.name for entry in tmp_path.iterdir()] == ["lab.yml"]
     assert record_of(path).name == "lab.found.yml"
