@@ -16,7 +16,6 @@ from pytest_pveha.hooks.asserts import Asserts
 from pytest_pveha.hooks.first_guesses import FirstGuesses
 from pytest_pveha.hooks.html_page import HtmlPage
 from pytest_pveha.hooks.interruptions import Interruptions
-from pytest_pveha.hooks.last_failed import LastFailed
 from pytest_pveha.hooks.outcomes import Outcomes
 from pytest_pveha.hooks.pinned_tests import PinnedTests
 from pytest_pveha.hooks.progress import Progress, early_step
@@ -142,7 +141,6 @@ def activate(config: pytest.Config, path: Path | None) -> None:
         "pveha-released-fixtures": released_fixtures,
         "pveha-progress": progress,
         "pveha-selection": selected,
-        "pveha-last-failed": LastFailed(progress),
         "pveha-outcomes": outcomes,
         "pveha-entries": entries,
         "pveha-hooks": RunSession(

@@ -107,7 +107,9 @@ def conclude(
         sealed: how the evidence was sealed.
     """
     summary = summarise(stored)
-    parts = [*_results(stored, summary), *_evidence(progress, run, sealed), *last_screen.lost_services(stored)]
+    parts = [Part(Need.ALWAYS, [Styled(terminal.heading(stored))])]
+    parts += [*last_screen.measured(summary), *last_screen.causes(summary)]
+    parts += [*_evidence(progress, run, sealed), *last_screen.lost_services(stored)]
     parts += last_screen.nights_left(stored)
     parts.append(Part(Need.ALWAYS, list(_about_the_site(run, verdict))))
     # an unfinished update has its own advice above
@@ -132,11 +134,6 @@ def tell_notes(progress: Progress, stored: StoredRun, estimate: Estimate, more: 
     if lines:
         progress.section("notes")
         progress.show(lines)
-
-
-def _results(stored: StoredRun, summary: Summary) -> list[Part]:
-    heading = Part(Need.ALWAYS, [Styled(terminal.heading(stored))])
-    return [heading, *last_screen.measured(summary), *last_screen.causes(summary)]
 
 
 def _evidence(progress: Progress, run: Run, sealed: Sequence[str]) -> list[Part]:

@@ -89,7 +89,8 @@ class Outages:
         outage, silent = self._outages.get(guest.sid), responses.silent(guest)
         if outage is None or outage.is_over:
             if silent:
-                rto = self._objectives(run).rto.of(guest) if guest.sid in run.site.guests.sids else None
+                objectives = Objectives(run.declared, function_of(self._test or "").removeprefix("test_"))
+                rto = objectives.rto.of(guest) if guest.sid in run.site.guests.sids else None
                 since = self._last_good.get(guest.sid, self._updated_at)
                 self._outages[guest.sid] = LiveOutage(_label(run, guest), rto, since, now)
         elif silent:
@@ -100,10 +101,6 @@ class Outages:
                 outage.since = back_at - judged_length  # show the same length as the report will
         else:
             outage.state = "unknown after"
-
-    def _objectives(self, run: Run) -> Objectives:
-        function = function_of(self._test or "")
-        return Objectives(run.declared, function.removeprefix("test_"))
 
 
 def longest_outage(lines: Sequence[Line], sid: str) -> int | None:

@@ -163,6 +163,22 @@ class SelectedTests:
             self._progress.prose(f"warning: {stranger}.", "yellow")
         return result
 
+    @pytest.hookimpl(trylast=True)
+    def pytest_collection_finish(self, session: pytest.Session) -> None:
+        """Warn if ``--lf`` finds no failure among the tests, because pytest then runs all destructive ones."""
+        cache = session.config.pluginmanager.get_plugin("lfplugin")
+        if cache is None or not session.config.getoption("lf") or cache._previously_failed_count:
+            return
+        if count := sum(not test.only_looks for test in suite_tests(session.items)):
+            # pytest ignores --lfnf as long as it remembers any failure
+            advice = "name the tests with -k" if cache.lastfailed else "add --lfnf none"
+            self._progress.line(
+                f"warning: --lf knows no failure among these tests, so it selects ALL destructive ones ({count}). "
+                f"If you don't want that, press Ctrl-C and {advice}",
+                yellow=True,
+                bold=True,
+            )
+
     def _marked(self, tests: list[SuiteTest]) -> list[SuiteTest]:
         """Give each test the mark by which ``-m`` selects it. Return those that apply and aren't waived."""
         self._own_tests.update(without_target(test.id) for test in tests if acceptance.is_own(test))

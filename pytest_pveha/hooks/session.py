@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import gc
 import os
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -73,6 +73,10 @@ from pytest_pveha.terms.words import clean
 
 KEPT = (pytest.ExitCode.INTERRUPTED, pytest.ExitCode.INTERNAL_ERROR, pytest.ExitCode.USAGE_ERROR)
 """pytest's exit codes that a verdict does not replace, unless the site is dirty."""
+_ENDS_WITH_SSH = (
+    "this run ends when your SSH connection breaks, after healing what is broken then; to keep it running, start it "
+    "in tmux or screen"
+)
 
 
 def _why_stopped(session: pytest.Session) -> str | None:
@@ -164,16 +168,15 @@ class RunSession:
                 self._refuse_after_crash(inventory)
             self._end_if_hindered(session, tests, inventory)
         if is_planning or not runs_tests:  # a run warns only once it is permitted, so that a refusal stays short
-            self._warn_of_mistakes(tests)
+            self._warn(mistakes_of_own_tests(tests))
         if tests and (is_planning or runs_tests):
-            for line in self._selected.own_tests_left_out(tests):
-                self._progress.prose(f"warning: {line}", "yellow")
+            self._warn(self._selected.own_tests_left_out(tests))
 
         no_node_to_update = not tests and inventory is not None and inventory.updating
         if collection_failed:
             pass  # pytest's own loop reports that, and runs no test
         elif is_planning and inventory is not None and not no_node_to_update:
-            self._tell_expired(inventory)
+            self._warn(expired(inventory))
             self._tell_plan(session, tests, inventory)
             session.items.clear()  # another plugin may have a test loop of its own
             return (yield)
@@ -194,8 +197,9 @@ class RunSession:
         asked = self._selected.plan(session, tests)
         if session.config.option.pveha_if_due:
             self._tell_blocked_nodes(asked)
-            due = self._due(asked, tests, inventory)
+            due = self._tell_due(self._selected.look.status, asked, tests)
             if not due.reasons:
+                self._end_without_run(due, inventory)
                 session.items.clear()
                 return
             if due.only or due.nodes:
@@ -283,13 +287,6 @@ class RunSession:
         for why in asked.staging.without_turn:
             if why.code in NOT_GRANTED:
                 self._progress.prose(clean(f"warning: {why.text}. {why.remedy}."), "yellow")
-
-    def _due(self, asked: Plan, tests: list[SuiteTest], inventory: InventoryFile) -> DueRun:
-        """Return what is due, and print why. If nothing is, exit as not proven unless the site is known to be fine."""
-        due = self._tell_due(self._selected.look.status, asked, tests)
-        if not due.reasons:
-            self._end_without_run(due, inventory)
-        return due
 
     def _tell_due(self, status: Status, asked: Plan, tests: list[SuiteTest]) -> DueRun:
         """Return what these tests would add to that status, and print why it is due."""
@@ -408,8 +405,10 @@ class RunSession:
         self._interruptions.catch()
         if self._selected.preset.ends_with_record and not inventory.updating:
             self._progress.prose(f"preset {ACCEPTANCE}: {PURPOSES[ACCEPTANCE]}; then the record", "bold")
-        self._warn(inventory)
-        self._warn_of_mistakes(tests)
+        self._warn(expired(inventory))
+        if not inventory.simulated and ends_with_ssh(os.environ):
+            self._warn([_ENDS_WITH_SSH])
+        self._warn(mistakes_of_own_tests(tests))
         with self._exiting_on_error(inventory):
             run_folder.choose_baseline(asked.history, destructive=asked.destructive)
             run_folder.approved = planner.approval(asked, tests)
@@ -471,23 +470,9 @@ class RunSession:
             )
         self._progress.await_gate(not_granted(planned.not_granted))
 
-    def _tell_expired(self, inventory: InventoryFile) -> None:
-        for line in expired(inventory):
-            self._progress.prose(f"warning: {line}", "yellow")
-
-    def _warn_of_mistakes(self, tests: list[SuiteTest]) -> None:
-        for line in mistakes_of_own_tests(tests):
-            self._progress.prose(f"warning: {line}", "yellow")
-
-    def _warn(self, inventory: InventoryFile) -> None:
-        """Warn of expired waivers, and of a run that would end with the user's SSH connection."""
-        self._tell_expired(inventory)
-        if not inventory.simulated and ends_with_ssh(os.environ):
-            self._progress.prose(
-                "warning: this run ends when your SSH connection breaks, after healing what is broken then; to keep it "
-                "running, start it in tmux or screen",
-                "yellow",
-            )
+    def _warn(self, warnings: Iterable[str]) -> None:
+        for warning in warnings:
+            self._progress.prose(f"warning: {warning}", "yellow")
 
     def _tell(self, waiting_for: str, saw: str) -> None:
         if (run := self._run) is not None:
