@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import chain
 from math import inf
@@ -11,6 +10,7 @@ from typing import NamedTuple
 from pytest_pveha.incident.boots import AT, SLACK, Boot, LogEvent, around, between
 from pytest_pveha.incident.guests import LIFE, GuestLogs, Restart
 from pytest_pveha.incident.members import Members
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.ha_timers import ROUND
 from pytest_pveha.terms.tasks import MIGRATIONS
 
@@ -84,9 +84,7 @@ def _died(boot: Boot) -> Iterator[_Evidence]:
 
     The kernel and systemd write several lines about one death, so those that follow within seconds are skipped.
     """
-    by_guest: dict[str, list[LogEvent]] = defaultdict(list)
-    for line in boot.of(*LIFE, *_REQUESTS, "work-done", "guest-oom", "guest-killed"):
-        by_guest[_number(line)].append(line)
+    by_guest = grouped(boot.of(*LIFE, *_REQUESTS, "work-done", "guest-oom", "guest-killed"), _number)
     unmatched_hints = boot.of(*_UNNAMED)  # lines about a killed QEMU, which name no guest
     died_at: dict[str, float] = {}
     for line in boot.of("guest-oom", "guest-killed", "ended", "spawned"):

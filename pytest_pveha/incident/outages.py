@@ -12,7 +12,6 @@ from pytest_pveha.incident.deaths import DEATHS, LoggedDeath, deaths
 from pytest_pveha.incident.guests import GuestLogs, Restart
 from pytest_pveha.incident.losses import CLEAN, NodeLoss, losses
 from pytest_pveha.incident.members import Members
-from pytest_pveha.incident.own_faults import periods_of_tests
 from pytest_pveha.incident.troubles import LoggedTrouble, troubles
 from pytest_pveha.terms import tasks
 from pytest_pveha.terms.ha_timers import RECOVERED, ROUND
@@ -355,3 +354,18 @@ def _task_steps(node: str, boot: Boot, begin: float, until: float) -> dict[tuple
 def _work(line: LogEvent) -> str:
     kind, subject = line.about
     return f"a {_WORK.get(kind, f'task {kind}')}" + (f" of {subject}" if subject else "")
+
+
+_FAULT_FOLLOWS = 300.0
+"""Seconds after its first line that count for a test without a last one, because it was killed or still runs."""
+
+
+def periods_of_tests(members: Members) -> list[Bounds]:
+    """Return for each test the time from just before its first fault until its faults were healed."""
+    periods: dict[tuple[str, ...], Bounds] = {}
+    for line in between(members.events, -inf, inf, "test-began"):
+        periods.setdefault(line.about, Bounds(line.at, line.at + _FAULT_FOLLOWS))
+    for line in between(members.events, -inf, inf, "test-ended"):
+        if line.about in periods:
+            periods[line.about] = Bounds(periods[line.about].low, line.at)
+    return list(periods.values())

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
 from datetime import UTC, datetime
 from itertools import chain
 from math import isfinite
@@ -48,8 +47,8 @@ def to_json(result: Incident) -> dict[str, Any]:
                 "death": outage.death,
                 "nodes": list(map(_loss, outage.losses)),
                 "guests": list(map(_guest, outage.guests)),
-                "before": _steps(outage.before),
-                "chain": _steps(outage.chain),
+                "before": list(map(_step, outage.before)),
+                "chain": list(map(_step, outage.chain)),
             }
             for outage in result.outages
         ],
@@ -133,8 +132,7 @@ def _guest(guest: Restart) -> dict[str, Any]:
 
 def _trouble(trouble: LoggedTrouble) -> dict[str, Any]:
     """Return the trouble as JSON: its first line like a step of an outage, with its count and its last time."""
-    (first,) = _steps([text.as_step(trouble)])
-    return first | {
+    return _step(text.as_step(trouble)) | {
         "kind": trouble.first.kind,
         "last": _utc(trouble.last.at),
         "count": trouble.count,
@@ -143,9 +141,6 @@ def _trouble(trouble: LoggedTrouble) -> dict[str, Any]:
     }
 
 
-def _steps(steps: Sequence[OutageStep]) -> list[dict[str, Any]]:
-    rows = []
-    for step in steps:
-        line = step.line
-        rows.append({"at": _utc(line.at), "node": line.node, "what": step.says, "line": f"{line.unit}: {line.text}"})
-    return rows
+def _step(step: OutageStep) -> dict[str, Any]:
+    line = step.line
+    return {"at": _utc(line.at), "node": line.node, "what": step.says, "line": f"{line.unit}: {line.text}"}
