@@ -150,9 +150,7 @@ def compared_line(
     left: Snapshot, comparison: at_the_end.WhatDiffers, leftovers: Sequence[str], checks: FinalChecks
 ) -> SnapshotLine:
     """Return the journal's line about the site as it is left, without what only the run's process has watched."""
-    surroundings = []
-    for change in comparison.by_others:
-        surroundings.append(f"by somebody else: {change}")
+    surroundings = [f"by somebody else: {change}" for change in comparison.by_others]
     surroundings += [*comparison.unused_storages, *comparison.unexplained]
     return SnapshotLine(
         "left",

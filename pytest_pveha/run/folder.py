@@ -49,7 +49,7 @@ class RunFolder(ResultFiles):
             path = self._report_path_for(option, self._temporary / name)
             if path is not None:
                 self._reports[name] = path
-        if "pytest.html" in self._unrequested_reports():
+        if self._reports.get("pytest.html") == self._temporary / "pytest.html":  # the user hasn't asked for it
             config.option.self_contained_html = True
 
     def _report_path_for(self, option: str, ours: Path) -> Path | None:
@@ -61,10 +61,6 @@ class RunFolder(ResultFiles):
             return self._config.invocation_params.dir / Path(os.path.expandvars(str(given))).expanduser()
         setattr(self._config.option, option, str(ours))
         return ours
-
-    def _unrequested_reports(self) -> list[str]:
-        """Return the names of the reports that the command line doesn't ask for."""
-        return [name for name, path in self._reports.items() if path.parent == self._temporary]
 
     def _reporters(self) -> Iterator[tuple[str, object, str]]:
         """Yield file name, plugin and the attribute with its path, for each report in the temporary folder."""

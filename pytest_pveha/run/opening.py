@@ -110,13 +110,9 @@ def _last_restores(inventory: InventoryFile, history: History) -> list[LastResto
         return None
     if not backup.restore.budget and not backup.restore.whole_tiers:
         return None
-    restore_of_guest = newest_restores(history)
-    rows = []
-    for guest in inventory.model.ha_guests:
-        if not backup.tiers or guest.tier in backup.tiers:
-            never_restored = LastRestore(guest.id)
-            rows.append(restore_of_guest.get(guest.id, never_restored))
-    return rows
+    newest = newest_restores(history)
+    sids = [guest.id for guest in inventory.model.ha_guests if not backup.tiers or guest.tier in backup.tiers]
+    return [newest.get(sid, LastRestore(sid)) for sid in sids]
 
 
 def newest_restores(history: History) -> dict[str, LastRestore]:

@@ -294,10 +294,8 @@ def _shell_faults(declared: Declared) -> dict[str, OwnFault]:
 
 def _named(footprint: Footprint) -> str | None:
     """Return the target that a test without a role names."""
-    for fixture in ("node", "victim", "guest", "served", "feed", "switch"):
-        if fixture in footprint.targets:
-            return footprint.targets[fixture]
-    return None
+    fixtures = ("node", "victim", "guest", "served", "feed", "switch")
+    return next((footprint.targets[fixture] for fixture in fixtures if fixture in footprint.targets), None)
 
 
 def _next_masters(inventory: InventoryFile, scene: PlanScene, master: str, subject: PlannedTest) -> tuple[str, ...]:

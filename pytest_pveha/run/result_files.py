@@ -110,7 +110,8 @@ class ResultFiles:
 
     def _write_reports(self, folder: Path, lines: list[Line], environment: dict[str, Any]) -> None:
         """Write the environment, the plan and the reports into the run's folder, and mark a simulated run."""
-        _write_json(folder / "environment.json", environment | {DRAWN_BY: build()})
+        text = json.dumps(environment | {DRAWN_BY: build()}, indent=2, sort_keys=True, ensure_ascii=False)
+        _write(folder / "environment.json", f"{text}\n".encode("utf-8", "replace"))
         if self.plan:
             _write(folder / "plan.json", canonical(self.plan.to_json()))
         for name, content in files.sealed_reports(folder, lines).items():
@@ -292,10 +293,6 @@ def declared_key(inventory: InventoryFile, place: Path) -> Path | None:
     key.touch(mode=0o600)
     key.write_text(reference.resolve_text(inventory.base))
     return key
-
-
-def _write_json(path: Path, value: Any) -> None:
-    _write(path, (json.dumps(value, indent=2, sort_keys=True, ensure_ascii=False) + "\n").encode("utf-8", "replace"))
 
 
 def _write(path: Path, content: bytes) -> None:

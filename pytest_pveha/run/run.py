@@ -463,8 +463,7 @@ class Run:
             other_rows = []
             if not after_faults:  # the other checks only describe the site as found
                 with each_node_asked(self.observer, gate_pass):
-                    for result in other_checks(self.declared, self.observer):
-                        other_rows.append(result.row)
+                    other_rows = [result.row for result in other_checks(self.declared, self.observer)]
             gate_rows = [result.row for result in self._gate_results]
             GateLine(gate_rows, other_rows).write_to(self.journal.write)
         return self._gate_results

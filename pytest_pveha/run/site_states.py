@@ -125,9 +125,5 @@ def wait_for_moving_services(observer: Observer) -> bool:
 
 def running_guests(snapshot: Snapshot) -> dict[str, str]:
     """Return the node of each running guest."""
-    nodes = {}
-    for sid, text in sorted(snapshot.guests.items()):
-        placement = Placement.of(text)
-        if placement.state == "running":
-            nodes[sid] = placement.node
-    return nodes
+    placements = {sid: Placement.of(text) for sid, text in sorted(snapshot.guests.items())}
+    return {sid: placement.node for sid, placement in placements.items() if placement.state == "running"}

@@ -131,9 +131,9 @@ class DecisionFacts:
         begin (``running``), its fault asks these questions itself, so we ask only for a test with several faults.
         """
         possible_ways = ways(test, targets, self.scene, self.osds_on, rooms_of(self.inventory).values())
-        objections_per_way = []
-        for way in possible_ways:
-            objections_per_way.append(self._against(way, stops, asks_interlock=len(way) > 1 or not self.running))
+        objections_per_way = [
+            self._against(way, stops, asks_interlock=len(way) > 1 or not self.running) for way in possible_ways
+        ]
         objections_per_target = []
         asks_faults = test.footprint.losses > 1 or not self.running
         if asks_faults and not _all_refused(objections_per_way):

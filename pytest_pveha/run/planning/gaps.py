@@ -212,19 +212,20 @@ def _vms(
     for guest in known.inventory.model.ha_guests:
         if not GuestId.of(guest.id).is_vm or guest.id in restarting:
             continue
-        restore = restores.get(guest.id)
-        if restore is None:
-            yield guest.id, _why_not_restored(guest.id, obstacles)
-        elif restore.id in obstacles:
-            yield guest.id, obstacles[restore.id]
+        if why := _why_not_restored(guest.id, restores, obstacles):
+            yield guest.id, why
         elif hardware := cluster.hardware(guest.id):
-            changed_since_backup = changed_settings(known.hardware_in_backup(restore), boot_settings(hardware.config))
+            in_backup = known.hardware_in_backup(restores[guest.id])
+            changed_since_backup = changed_settings(in_backup, boot_settings(hardware.config))
             if changed_since_backup:
                 vmid = GuestId.of(guest.id).number
                 yield guest.id, BACKUP_OUTDATED(guest.id, settings=listed(changed_since_backup), vmid=vmid)
 
 
-def _why_not_restored(sid: str, obstacles: Mapping[str, Finding]) -> Finding:
+def _why_not_restored(sid: str, restores: Mapping[str, SuiteTest], obstacles: Mapping[str, Finding]) -> Finding | None:
+    """Return why this run won't restore the guest; None if it will. ``restores`` has each guest's test."""
+    if sid in restores:
+        return obstacles.get(restores[sid].id)
     for why in obstacles.values():
         if why.subject == sid and why.code in NO_ROOM_FOR_A_COPY:
             return why
@@ -272,22 +273,6 @@ def _not_restarted(observer: Observer, staging: Staging) -> Iterator[tuple[str, 
             yield sid, NOT_RESTARTED(sid, why="no probe, address or agent of it responds")
 
 
-def _unrestored_containers(
-    inventory: InventoryFile, tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]
-) -> dict[str, Finding]:
-    """Return for each HA container that this run won't restore why not."""
-    restores = {test.footprint.guest: test.id for test in tests if test.footprint.risk is Risk.RESTORE}
-    unrestored = {}
-    for guest in inventory.model.ha_guests:
-        if not GuestId.of(guest.id).is_container:
-            continue
-        if guest.id not in restores:
-            unrestored[guest.id] = _why_not_restored(guest.id, obstacles)
-        elif restores[guest.id] in obstacles:
-            unrestored[guest.id] = obstacles[restores[guest.id]]
-    return unrestored
-
-
 def _containers(
     observer: Observer,
     inventory: InventoryFile,
@@ -296,7 +281,9 @@ def _containers(
     obstacles: Mapping[str, Finding],
 ) -> Iterator[tuple[str, Finding]]:
     """Yield the containers whose boot neither a restore nor a restart of this run will time."""
-    unrestored = _unrestored_containers(inventory, tests, obstacles)
+    restores = {test.footprint.guest: test for test in tests if test.footprint.risk is Risk.RESTORE}
+    containers = [guest.id for guest in inventory.model.ha_guests if GuestId.of(guest.id).is_container]
+    unrestored = {sid: why for sid in containers if (why := _why_not_restored(sid, restores, obstacles))}
     # a container that an evacuation stops gets its boot timed, if a network probe reaches it or we can look into it
     routes = {}  # container → (its node, its target); the target is empty if it doesn't move
     for evacuation in staging.emptied:

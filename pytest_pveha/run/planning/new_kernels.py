@@ -6,7 +6,6 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from pytest_pveha.clock import READ
-from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.nodes.boot import has_own_grub_default, kernels
 from pytest_pveha.handles.site import Site
 from pytest_pveha.run.selection.suite_test import SuiteTest
@@ -44,13 +43,8 @@ def with_waiting_kernel(site: Site) -> list[str]:
     if not site.cluster.proxmox:
         return []
     # not by the check `boot-kernel`: the inventory can silence that, and the proofs are reopened anyway
-    waiting = []
-    for name, answer in site.nodes.tried(lambda node: kernels(node, site.clock.deadline(READ))).items():
-        if not isinstance(answer, SiteError):
-            present, coming = answer
-            if present != coming:
-                waiting.append(name)
-    return waiting
+    answers = site.nodes.answering(lambda node: kernels(node, site.clock.deadline(READ)))
+    return [name for name, (present, coming) in answers.items() if present != coming]
 
 
 def with_certain_new_kernel(site: Site) -> list[str]:

@@ -80,13 +80,9 @@ class NextSteps:
                 return first or f"When the window is open, run: {self._run_command()}"
         return self.ask_for_consent()
 
-    def after_grant(self, *, unsigned: bool, hindered: bool) -> str:
-        """Say what to do if the consent grants the plan. ``unsigned``: it lacks the second signature."""
-        return self._before_the_run(unsigned=unsigned, hindered=hindered) or self._run_command()
-
-    def after_new_consent(self, *, unsigned: bool, hindered: bool) -> str:
-        """Say what to do once the proposed consent is in the inventory."""
-        return self._before_the_run(unsigned=unsigned, hindered=hindered) or self._run_command(has_new_consent=True)
+    def after_grant(self, *, unsigned: bool, hindered: bool, is_new: bool = False) -> str:
+        """Say what to do if the present or a new consent grants the plan. ``unsigned``: it lacks the approval."""
+        return self._before_the_run(unsigned=unsigned, hindered=hindered) or self._run_command(has_new_consent=is_new)
 
     def ask_for_consent(self) -> str:
         return f"To get a consent for this, run: {self._consent_command()}"

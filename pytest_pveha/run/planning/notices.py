@@ -6,11 +6,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from math import ceil
+from typing import NamedTuple
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.fault import Effect
+from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.logbook.kinds import Timed
@@ -64,10 +66,7 @@ def fencing_mails(document: RunPlan, injecting: Iterable[SuiteTest]) -> Iterator
     for test in injecting:
         if not test.footprint.loses_a_node and Effect.POWER_OFF not in test.footprint.on_nodes:
             continue
-        fenced_nodes = 0
-        for node in targets[test.id]:
-            if any(guest.ha for guest in document.down[node]):
-                fenced_nodes += 1
+        fenced_nodes = sum(any(guest.ha for guest in document.down[node]) for node in targets[test.id])
         if is_single(test.role):  # the targets are only candidates
             fenced_nodes = min(fenced_nodes, max(1, test.footprint.losses))
         fences += fenced_nodes
@@ -275,33 +274,60 @@ def also_approved(
 def _roles_reach_further(document: RunPlan, tests: Sequence[SuiteTest]) -> bool:
     """Return whether tests choose their node by role, and the cluster has nodes beyond their present targets."""
     with_role = {test.id for test in tests if test.role and test.footprint.hits_a_node}
-    if not with_role:
-        return False
-    other_nodes = set(document.nodes)
-    for test_id, targets in document.targets_by_test.items():
-        if test_id in with_role:
-            other_nodes -= set(targets)
-    return bool(other_nodes)
+    targets = [names for test_id, names in document.targets_by_test.items() if test_id in with_role]
+    return bool(with_role and set(document.nodes).difference(*targets))
 
 
 def avoided_nodes(facts: DecisionFacts, document: RunPlan, tests: Sequence[SuiteTest]) -> Iterator[str]:
     """Yield reason and remedy for each unsafe node that tests avoid in favour of a safe node."""
     targets = document.targets_by_test
-    free_to_choose = []
-    for test in tests:
-        if is_single(test.role) and not test.pin.node and has_work(test, facts.scene):
-            free_to_choose.append(test)
+    unpinned = [test for test in tests if is_single(test.role) and not test.pin.node and has_work(test, facts.scene)]
 
     for node in facts.inventory.model.nodes:
-        safe_elsewhere = []
-        for test in free_to_choose:
-            if node in targets[test.id]:
-                continue
-            if not any(facts.unsafe(test, target) for target in targets[test.id]):
-                safe_elsewhere.append(test)
+        elsewhere = [test for test in unpinned if node not in targets[test.id]]
+        safe = [test for test in elsewhere if not any(facts.unsafe(test, target) for target in targets[test.id])]
         reasons: list[Finding] = []
-        for test in safe_elsewhere:
+        for test in safe:
             reasons += facts.unsafe(test, node)
         for reason in dict.fromkeys(reasons):  # each reason once
             yield f"tests take other nodes than {node}: {reason.text}"
             yield f"  what to do: {reason.remedy}"
+
+
+class BootChanges(NamedTuple):
+    """The plan's lines. Each is empty if there is nothing to say."""
+
+    remark: str = ""
+    """About running guests without ``onboot``."""
+    risk: str = ""
+    """About stopped guests with it."""
+
+
+def changed_by_a_boot(site: Site) -> BootChanges:
+    """Name the guests without HA that a node's boot would leave stopped, or would start although they are off."""
+    cluster = site.cluster
+    if not cluster.proxmox:
+        return BootChanges()
+    try:
+        wanted = cluster.wanted()
+        rows = {}
+        for sid, row in sorted(cluster.guests().items()):
+            is_managed = wanted.get(sid, "ignored") != "ignored"
+            if not is_managed and not row.template and row.status in ("running", "stopped"):
+                rows[sid] = row
+        onboot = in_parallel(rows, lambda sid: cluster.starts_at_boot(sid, rows[sid].node))
+    except SiteError as error:
+        return BootChanges(risk=f"We can't tell which guests without HA start with their node: {error}")
+
+    def named(status: str, starts: bool) -> str:
+        some = (row for sid, row in rows.items() if (row.status, onboot[sid]) == (status, starts))
+        return ", ".join(f"{row.sid} on {row.node}" for row in some)
+
+    remark = risk = ""
+    if by_hand := named("running", starts=False):
+        remark = f"running without HA and without onboot, so the run starts them after their node's boot: {by_hand}"
+    if unwanted := named("stopped", starts=True):
+        risk = (
+            f"Stopped guests with onboot START when their node boots, and stay on if they ignore a shutdown: {unwanted}"
+        )
+    return BootChanges(remark, risk)

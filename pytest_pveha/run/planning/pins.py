@@ -140,9 +140,8 @@ def by_node(tests: Sequence[SuiteTest], mode: str) -> list[SuiteTest]:
     """Return the ordered tests so that, among those of equal risk, the tests of one node follow each other."""
 
     def turn(test: SuiteTest) -> _Turn:
-        if not test.footprint.hits_a_node:
-            return _Turn(hits_a_node=False, crashes_production=_crashes_once(test, mode), place=0)
-        return _Turn(hits_a_node=True, crashes_production=_crashes_once(test, mode), place=max(1, place_of(test.role)))
+        hits_a_node = test.footprint.hits_a_node
+        return _Turn(hits_a_node, _crashes_once(test, mode), place=max(1, place_of(test.role)) if hits_a_node else 0)
 
     return [
         test for _, alike in groupby(tests, key=lambda test: test.footprint.risk) for test in sorted(alike, key=turn)

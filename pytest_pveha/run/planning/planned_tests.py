@@ -12,6 +12,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.coverage import plain_role
 from pytest_pveha.run.plan import PlannedTest, PlanScene, proves
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
+from pytest_pveha.run.selection.due import has_only_first_role
 from pytest_pveha.run.selection.suite_test import SuiteTest, event_of
 from pytest_pveha.run.selection.targets import switches
 from pytest_pveha.scenario.roles import NO_TURNS, Fits, Turns, any_node
@@ -33,10 +34,7 @@ def to_prove(tests: Iterable[SuiteTest], inventory: InventoryFile) -> list[dict[
     }
     rows: dict[tuple[str, str], dict[str, Any]] = {}
     for test in tests:
-        proofs = set()
-        for kind in test.footprint.kinds:
-            if not by_kind()[kind].is_background:
-                proofs.add(proves(kind))
+        proofs = {proves(kind) for kind in test.footprint.kinds if not by_kind()[kind].is_background}
         role = plain_role(test.footprint.side) if len(proofs) == 1 else ""
         for fault, subject_type in sorted(proofs):
             rows[fault, role] = {"fault": fault, "role": role, "of": subject_type, "subjects": subjects[subject_type]}
@@ -88,21 +86,14 @@ def running_tests(tests: Iterable[SuiteTest], decisions: Mapping[str, Decision])
 def decide_all(facts: DecisionFacts, document: RunPlan, tests: Sequence[SuiteTest]) -> dict[str, Decision]:
     """Decide about each destructive test that has something to do on the site as it is now."""
     targets = document.targets_by_test
-    candidates = []
-    for test in tests:
-        if has_work(test, facts.scene):
-            candidates.append((test, targets[test.id]))
-    return facts.foresee(candidates)
+    return facts.foresee([(test, targets[test.id]) for test in tests if has_work(test, facts.scene)])
 
 
 def judging_with(test: SuiteTest, tests: Iterable[SuiteTest]) -> list[SuiteTest]:
     """Return the test, followed by the other tests that judge its event. They all get the same nodes."""
-    group = [test]
-    if test.event:
-        for other in tests:
-            if other is not test and other.event == test.event:
-                group.append(other)
-    return group
+    if not test.event:
+        return [test]
+    return [test, *(other for other in tests if other is not test and other.event == test.event)]
 
 
 def turns_for(tests: Sequence[SuiteTest], facts: DecisionFacts) -> Turns:
@@ -111,10 +102,7 @@ def turns_for(tests: Sequence[SuiteTest], facts: DecisionFacts) -> Turns:
     The node that the record needs most comes first. Turns apply only if every test that has a role just asks
     for one node other than the CRM master (``other-1``).
     """
-    for test in tests:
-        if test.role not in ("", "other-1"):
-            return NO_TURNS
-    return facts.node_turns
+    return facts.node_turns if has_only_first_role(tests) else NO_TURNS
 
 
 def subjects_of(tests: Sequence[SuiteTest], facts: DecisionFacts) -> list[PlannedTest]:

@@ -125,10 +125,7 @@ class Planner:
             nodes_may_change: count for each emptied node all tests that it may get, and not only those that it has.
         """
         injecting = injecting_tests(running_tests(tests, decisions), known.scene)
-        tests_with_subjects = []
-        for test in injecting:
-            fit = known.fits(judging_with(test, tests))
-            tests_with_subjects.append((test, subject_of(test, fit)))
+        tests_with_subjects = [(test, subject_of(test, known.fits(judging_with(test, tests)))) for test in injecting]
 
         production = tuple(guest for guest in known.scene.guests if guest.id not in self._inventory.own_ids)
         scene = replace(known.scene, guests=production)
@@ -235,9 +232,7 @@ def _emptied_node(evacuation: Evacuation) -> EmptiedNode:
 
 def rates_of(scene: PlanScene, pace: Pace, history: History) -> Rates:
     """Return the rates for a price: each guest's slowest measured boot, and the shutdown policies that may apply."""
-    guest_boots = {}
-    for sid, (_, slowest) in measured(history).boots.items():
-        guest_boots[sid] = slowest
+    guest_boots = {sid: slowest for sid, (_, slowest) in measured(history).boots.items()}
     policies = [pace.policy] if scene.connected else POLICIES
     return Rates(scene, policies, pace.boots, guest_boots, history.times.boots)
 

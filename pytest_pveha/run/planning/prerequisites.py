@@ -22,6 +22,7 @@ from pytest_pveha.staging.provision.layout import OwnGuest
 from pytest_pveha.staging.provision.ownership import free_numbers
 from pytest_pveha.staging.trials.trial import PlannedTrial
 from pytest_pveha.terms.finding import Finding, carried_by
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.packages import Program
 from pytest_pveha.terms.refusals import (
     NO_IDS,
@@ -99,18 +100,15 @@ def _by_program(findings: Sequence[Finding]) -> list[Finding]:
 
 def _by_way(findings: Sequence[Finding]) -> list[Finding]:
     """Merge the findings about the same BMC or PDU and error into one that names all nodes that don't reach it."""
-    by_device_and_error: dict[tuple[str, str, str], list[Finding]] = {}
-    for finding in findings:
-        key = finding.fields.get("device", finding.headline), finding.subject, finding.details
-        by_device_and_error.setdefault(key, []).append(finding)
+    by_device_and_error = grouped(
+        findings, lambda why: (why.fields.get("device", why.headline), why.subject, why.details)
+    )
     merged = []
     for (device, victim, details), group in by_device_and_error.items():
         if len(group) == 1:
             merged += group
             continue
-        nodes: set[str] = set()
-        for finding in group:
-            nodes.update(finding.fields.get("nodes", ()))
+        nodes = set(chain(*(finding.fields.get("nodes", ()) for finding in group)))
         merged.append(OUT_OF_REACH(victim, details, device=device, nodes=sorted(nodes)))
     return merged
 

@@ -6,6 +6,7 @@ import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
+from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
@@ -335,7 +336,7 @@ class Preview:
         needs_approval, change = needed(self._inventory), self._findings.kernel_change
         return Handover(
             block="\n".join(as_yaml(self._proposal)),
-            next_step=steps.after_new_consent(unsigned=needs_approval, hindered=hindered),
+            next_step=steps.after_grant(unsigned=needs_approval, hindered=hindered, is_new=True),
             suffices=not (needs_approval or hindered),
             short_window=self._short_window(document, self._proposal),
             offers=offers,
@@ -459,9 +460,7 @@ class Preview:
         unsigned = bool(consent_check.approval_problem)
         if not consent_check.lacks_consent:
             return steps.after_grant(unsigned=unsigned, hindered=hindered)
-        reasons = []
-        for objections in consent_check.refusals.values():
-            reasons += objections
+        reasons = list(chain(*consent_check.refusals.values()))
         return steps.after_refusal(reasons, consent_check.checked_at, unsigned=unsigned, hindered=hindered)
 
 

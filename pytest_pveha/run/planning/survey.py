@@ -26,17 +26,16 @@ from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.gaps import foreseen_gaps
 from pytest_pveha.run.planning.handover import Offer
 from pytest_pveha.run.planning.live_facts import live_facts, with_storage_facts
-from pytest_pveha.run.planning.losses import with_failovers
 from pytest_pveha.run.planning.new_kernels import KernelChange, kernel_change
 from pytest_pveha.run.planning.notices import (
     avoided_nodes,
     backups_to_wait_for,
+    changed_by_a_boot,
     next_backup,
     replication_mails,
     services_not_enabled,
 )
 from pytest_pveha.run.planning.offers import Offers
-from pytest_pveha.run.planning.onboot import changed_by_a_boot
 from pytest_pveha.run.planning.other_runs import ask_others
 from pytest_pveha.run.planning.pace import Pace, read_pace
 from pytest_pveha.run.planning.permission_options import given_guests
@@ -49,7 +48,7 @@ from pytest_pveha.run.planning.planned_tests import (
 )
 from pytest_pveha.run.planning.planner import Planner, rates_of
 from pytest_pveha.run.planning.prerequisites import ask_trials
-from pytest_pveha.run.planning.readiness import ask_configuration, risks_of_versions
+from pytest_pveha.run.planning.readiness import ask_configuration, risks_of_versions, with_failovers
 from pytest_pveha.run.planning.rights import ask_rights
 from pytest_pveha.run.planning.room import room_for_drill, room_for_groups
 from pytest_pveha.run.planning.trials import risks_of
@@ -103,9 +102,8 @@ class PlanFindings:
     @property
     def expects_trouble(self) -> bool:
         """Whether the site is expected to refuse or fail a test, or the whole run."""
-        for decision in self.decisions.values():
-            if decision.doubts or decision.predicted or decision.refused:
-                return True
+        if any(decision.doubts or decision.predicted or decision.refused for decision in self.decisions.values()):
+            return True
         return bool(self.rejections) or any(answer.blocks for answer in self.troubles)
 
 
@@ -196,9 +194,7 @@ class PlanSurvey:
         answers = [ask_others(self._inventory, observer.site, self._staging.continued_run)]
         answers += ask_rights(self._inventory, observer)
         answers += ask_trials(self._inventory, observer.site, self._staging.guests, self._staging.trials)
-        for answer in answers:
-            if answer.verdict in ("no", "cant_tell"):
-                findings.troubles.append(answer)
+        findings.troubles += [answer for answer in answers if answer.verdict in ("no", "cant_tell")]
 
     def _add_readiness(self, findings: PlanFindings, observer: Observer) -> Gate:
         """Add the results of the readiness checks, and return the gate that a run would meet."""
@@ -209,9 +205,7 @@ class PlanSurvey:
         findings.scene, gate = with_failovers(findings.scene, gate, self._inventory, observer)
         findings.warnings = gate.warnings
         answers = list(ask_configuration(self._inventory, observer))
-        for answer in answers:
-            if answer.rejects and answer.finding:
-                findings.rejections.append(answer.finding)
+        findings.rejections += [answer.finding for answer in answers if answer.rejects and answer.finding]
         if not self._inventory.updating:
             findings.risks += risks_of_versions(answers)
         return gate

@@ -53,7 +53,7 @@ def surplus(tests: Sequence[SuiteTest], nodes: int, busy: Callable[[], int]) -> 
         victim = str(test.params.get("victim", ""))  # a role, such as other-2
         if not victim.startswith("other-"):
             continue
-        if _judges_event(test):
+        if EVENT in test.fixtures:
             power_losses.append((test, int(victim.removeprefix("other-"))))
         # riskier tests follow the master's loss, when the node that is left may have become master
         elif test.footprint.risk is Risk.NODE and by_bmc & test.footprint.kinds:
@@ -68,12 +68,8 @@ def surplus(tests: Sequence[SuiteTest], nodes: int, busy: Callable[[], int]) -> 
 
 def takes_every_node(test: SuiteTest) -> bool:
     """Return whether the test's roles are meant to be played by different nodes, the CRM master's too."""
-    return _judges_event(test) or without_target(test.item.name) == WATCHDOG
+    return EVENT in test.fixtures or without_target(test.item.name) == WATCHDOG
 
 
 def _is_ours(test: SuiteTest) -> bool:
     return "/suites/" in f"/{test.id}"
-
-
-def _judges_event(test: SuiteTest) -> bool:
-    return EVENT in test.fixtures

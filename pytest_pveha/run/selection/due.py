@@ -23,7 +23,7 @@ def nodes_to_lose(tests: Sequence[SuiteTest], given: Given) -> set[str]:
         return nodes
     # a role gets its node only later; count all granted nodes with HA guests if the roles can reach each
     busy = {node for node in given.look.busy_nodes if grants(given.inventory, target=node)}
-    if for_record or _has_only_first_role(tests) or len(roles) >= len(busy):
+    if for_record or has_only_first_role(tests) or len(roles) >= len(busy):
         return nodes | busy
     return nodes
 
@@ -49,13 +49,13 @@ def due_tests(
         return acceptance.only_due(tests, ids, nodes)
     if ids:
         return [test for test in tests if test.id in ids]
-    if _has_only_first_role(tests):
+    if has_only_first_role(tests):
         for test in tests:
             if test.role and test.footprint.hits_a_node and not test.pin.node:
                 test.due_nodes = frozenset(nodes)
     return None
 
 
-def _has_only_first_role(tests: Sequence[SuiteTest]) -> bool:
+def has_only_first_role(tests: Sequence[SuiteTest]) -> bool:
     """Return whether no test has another role than ``other-1``, which goes to the node that is most due."""
     return all(test.role in ("", "other-1") for test in tests)

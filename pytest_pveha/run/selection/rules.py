@@ -9,14 +9,16 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
+import pytest
+
 from pytest_pveha.faults.crash import DaemonKilled
 from pytest_pveha.inventory import grants
 from pytest_pveha.inventory.people import OPTIONAL_KINDS
-from pytest_pveha.run.selection import acceptance, covering, one_node
+from pytest_pveha.run.selection import acceptance, covering
 from pytest_pveha.run.selection.given import Given
 from pytest_pveha.run.selection.granted import grants_more_tests, proposal_grants_more_tests
 from pytest_pveha.run.selection.result import Heading, Reasons, Selection
-from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.terms import left_out as why
 from pytest_pveha.terms.production import empties_nodes
 from pytest_pveha.terms.purposes import SMALL_SCOPES
@@ -42,11 +44,22 @@ def select(selection: Selection, given: Given) -> Selection:
 
 
 def of_other_nodes(tests: Sequence[SuiteTest], given: Given) -> Reasons:
-    """Return the destructive tests that aren't about the node of ``--pveha-node``."""
+    """Return the destructive tests that break more than the node of ``--pveha-node``, which plays ``other-1``."""
     node = given.request.node
     if not node:
         return {}
-    return dict.fromkeys(one_node.outside(tests, node, list(given.inventory.model.nodes)), why.OTHER_NODE(node=node))
+    nodes = given.inventory.model.nodes
+    if node not in nodes:
+        raise pytest.UsageError(f"{NODE_OPTION} {node}: the inventory has no such node, only {', '.join(nodes)}")
+    others = [test for test in tests if test.declared is not None and not _breaks_only(test, node)]
+    return dict.fromkeys(others, why.OTHER_NODE(node=node))
+
+
+def _breaks_only(test: SuiteTest, node: str) -> bool:
+    footprint = test.footprint
+    if footprint.losses > 1 or footprint.combined or footprint.site_reset:
+        return False
+    return test.role == "other-1" or footprint.node == node
 
 
 def _outside_preset(tests: Sequence[SuiteTest], given: Given) -> Reasons:

@@ -36,11 +36,9 @@ def expired(inventory: InventoryFile) -> Iterator[str]:
 
 def without_test(inventory: InventoryFile, tests: Collection[str]) -> list[int]:
     """Return the places of the active waivers that name none of these tests."""
-    active, places = in_force(inventory), []
-    for place, waiver in enumerate(inventory.model.waivers):
-        if waiver in active and not any(waives(waiver, test) for test in tests):
-            places.append(place)
-    return places
+    active = in_force(inventory)
+    unused = [waiver for waiver in active if not any(waives(waiver, test) for test in tests)]
+    return [place for place, waiver in enumerate(inventory.model.waivers) if waiver in unused]
 
 
 def deleted_tests(history: History, tests: Collection[str]) -> set[str]:

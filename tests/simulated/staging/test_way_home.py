@@ -13,7 +13,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.agent_locks import FREE_WITHIN, nodes_can_start
 from pytest_pveha.observe.state.at_the_end import compare
 from pytest_pveha.observe.state.snapshot import Snapshot, take, with_settings
-from pytest_pveha.run.planning.onboot import changed_by_a_boot
+from pytest_pveha.run.planning.notices import changed_by_a_boot
 from pytest_pveha.staging.healing.guests_without_ha import GuestsWithoutHa
 from pytest_pveha.staging.healing.site_as_found import heal_site
 from tests.support.site_kit import site

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.hooks.acceptance_record import foresee_record
 from pytest_pveha.run.planning.new_kernels import KernelChange, kernel_change
 from tests.unit.acceptance.conftest import NODES, Lab
@@ -16,7 +17,8 @@ KERNELS = {"pve1": ("6.17.2", "6.17.9"), "pve2": ("6.17.2", "6.17.9"), "pve3": (
 
 
 def announced(node: str, *, may_boot: bool = True) -> KernelChange | None:
-    nodes = SimpleNamespace(tried=lambda ask: KERNELS)
+    nodes: Any = SimpleNamespace(tried=lambda ask: KERNELS)
+    nodes.answering = lambda ask: Nodes.answering(nodes, ask)
     site: Any = SimpleNamespace(cluster=SimpleNamespace(proxmox=True), nodes=nodes)
     document: Any = SimpleNamespace(targets_by_test={"runs": (node,), "is refused": ("pve2",)})
     test: Any = SimpleNamespace(id="runs", footprint=SimpleNamespace(may_boot=may_boot))

@@ -101,7 +101,7 @@ def test_a_consent_for_a_first_acceptance_is_followed_by_the_third_command(
 ) -> None:
     monkeypatch.setenv(TYPED, f"pveha run site.yml --preset acceptance{options}")
     advice, _ = steps(tmp_path, "acceptance", only_due=only_due)
-    assert advice.after_new_consent(unsigned=False, hindered=False) == command
+    assert advice.after_grant(unsigned=False, hindered=False, is_new=True) == command
 
 
 def test_beside_pytest_ansible_the_next_command_is_one_that_starts(
@@ -109,4 +109,4 @@ def test_beside_pytest_ansible_the_next_command_is_one_that_starts(
 ) -> None:
     monkeypatch.setenv(TYPED, "pveha run site.yml --preset acceptance")
     advice, _ = steps(tmp_path, "acceptance", loaded_plugins=["pytest-ansible"])
-    assert advice.after_new_consent(unsigned=False, hindered=False) == "pveha run site.yml --preset acceptance"
+    assert advice.after_grant(unsigned=False, hindered=False, is_new=True) == "pveha run site.yml --preset acceptance"
