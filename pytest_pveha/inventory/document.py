@@ -156,8 +156,7 @@ def read(path: Path) -> Document:
         InventoryError: the file can't be read, or isn't a YAML mapping. Errors that don't prevent further checks
             (duplicate keys, empty values, unknown tags) are left in ``findings``, for one message with everything.
     """
-    raw = _bytes(path)
-    return parse(path, raw)
+    return parse(path, _bytes(path))
 
 
 def parse(path: Path, raw: bytes) -> Document:

@@ -24,6 +24,7 @@ from pytest_pveha.terms.production import empties_nodes
 
 Rule = Callable[[Inventory], Iterator[InventoryFinding]]
 
+_IF_REAL: Final = "; it is needed on a real cluster (without a simulator block)"
 _NEED_AN_ORIGINAL: Final = ("live", "checksum_file", "required", "check_inside", "budget", "whole_tiers")
 """The keys of ``backup.restore`` that are about a cluster's own guests."""
 
@@ -302,6 +303,14 @@ def tested_guests_have_ha(inventory: Inventory) -> Iterator[InventoryFinding]:
             yield InventoryFinding(("guests", index, "ha"), f"is false, and {guest.id} is {what}; expected true")
 
 
+def _one_of(where: Where, block: object, key: str, other: str) -> Iterator[InventoryFinding]:
+    """Yield a finding unless the block has exactly one of the two keys."""
+    is_missing = getattr(block, key) is None
+    if is_missing == (getattr(block, other) is None):
+        has = f"neither {key} nor {other}" if is_missing else f"both {key} and {other}"
+        yield InventoryFinding(where, f"has {has}; expected one of them")
+
+
 def one_of_each(inventory: Inventory) -> Iterator[InventoryFinding]:
     """Alternatives aren't mixed, and required choices are made."""
     for where, probes in _probed(inventory):
@@ -313,9 +322,7 @@ def one_of_each(inventory: Inventory) -> Iterator[InventoryFinding]:
                     (*where, number), f"{saw}; expected exactly one of tcp, http, icmp, agent, command, process"
                 )
     for name, network in inventory.networks.items():
-        if (network.cidr is None) == (network.interface is None):
-            saw = "has neither cidr nor interface" if network.cidr is None else "has both cidr and interface"
-            yield InventoryFinding(("networks", name), f"{saw}; expected one of them")
+        yield from _one_of(("networks", name), network, "cidr", "interface")
     for name, node in inventory.nodes.items():
         if node.ssh.known_hosts and node.ssh.host_key and not node.ssh.jump:  # a jump host's key needs the file
             yield InventoryFinding(("nodes", name, "ssh"), "has both known_hosts and host_key; expected one of them")
@@ -328,9 +335,8 @@ def one_of_each(inventory: Inventory) -> Iterator[InventoryFinding]:
 def backup_server_is_known(inventory: Inventory) -> Iterator[InventoryFinding]:
     """The inventory pins the backup server's certificate, in exactly one way."""
     pbs = inventory.backup.pbs if inventory.backup is not None else None
-    if pbs is not None and (pbs.ca_file is None) == (pbs.fingerprint is None):
-        has = "has neither ca_file nor fingerprint" if pbs.ca_file is None else "has both ca_file and fingerprint"
-        yield InventoryFinding(("backup", "pbs"), f"{has}; expected one of them")
+    if pbs is not None:
+        yield from _one_of(("backup", "pbs"), pbs, "ca_file", "fingerprint")
 
 
 def storages_can_fail_over(inventory: Inventory) -> Iterator[InventoryFinding]:
@@ -369,9 +375,7 @@ def alerts_can_be_read(inventory: Inventory) -> Iterator[InventoryFinding]:
             )
     if inventory.simulator is not None:  # it plays the monitoring, whatever the source
         return
-    if (block.alertmanager is None) == (block.command is None):
-        has = "has neither alertmanager nor command" if block.command is None else "has both alertmanager and command"
-        yield InventoryFinding(("alerts",), f"{has}; expected one of them")
+    yield from _one_of(("alerts",), block, "alertmanager", "command")
     if block.alertmanager is not None:
         yield from _alertmanager(("alerts", "alertmanager"), block.alertmanager)
 
@@ -389,9 +393,8 @@ def _alertmanager(where: Where, block: Alertmanager) -> Iterator[InventoryFindin
         for key in ("password", "ca_file", "fingerprint"):
             if getattr(block, key) is not None:
                 yield InventoryFinding((*where, key), "needs an encrypted connection; expected https:// in url")
-    elif (block.ca_file is None) == (block.fingerprint is None):
-        has = "has neither ca_file nor fingerprint" if block.ca_file is None else "has both ca_file and fingerprint"
-        yield InventoryFinding(where, f"{has}; expected one of them")
+    else:
+        yield from _one_of(where, block, "ca_file", "fingerprint")
     if block.user and block.password is None:
         yield InventoryFinding(where, "has a user and no password; expected password: a reference to a secret")
 
@@ -538,26 +541,25 @@ def real_site_is_complete(inventory: Inventory) -> Iterator[InventoryFinding]:
     """A real site has the settings that the simulator would supply."""
     if inventory.simulator is not None:
         return
-    tail = "; it is needed on a real cluster (without a simulator block)"
     if inventory.cluster.api is not None:
-        yield from _real_api(inventory.cluster.api, len(inventory.nodes), tail)
+        yield from _real_api(inventory.cluster.api, len(inventory.nodes))
     elif inventory.cluster.proxmox:
         yield InventoryFinding(
-            ("cluster", "api"), f"is missing; expected endpoints, token_id, token_secret and ca_file{tail}"
+            ("cluster", "api"), f"is missing; expected endpoints, token_id, token_secret and ca_file{_IF_REAL}"
         )
     for name, node in inventory.nodes.items():
         yield from _real_node(("nodes", name), node)
     for where, probes in _probed(inventory):
         has_default = where[0] == "guests" and inventory.find_guests is not None
         if not probes and not has_default:
-            yield InventoryFinding(where, f"is missing; expected at least one way to see it respond{tail}")
+            yield InventoryFinding(where, f"is missing; expected at least one way to see it respond{_IF_REAL}")
         for number, probe in enumerate(probes):
             if probe.tcp and probe.tcp.host is None:
-                yield InventoryFinding((*where, number, "tcp", "host"), f"is missing; expected its address{tail}")
+                yield InventoryFinding((*where, number, "tcp", "host"), f"is missing; expected its address{_IF_REAL}")
 
 
-def _real_api(api: Api, node_count: int, tail: str) -> Iterator[InventoryFinding]:
-    """Yield a finding for each setting that a real cluster's API lacks. ``tail`` says why it is needed."""
+def _real_api(api: Api, node_count: int) -> Iterator[InventoryFinding]:
+    """Yield a finding for each setting that a real cluster's API lacks."""
     where: Where = ("cluster", "api")
     if len(api.endpoints) < min(2, node_count):
         saw = "1 endpoint" if api.endpoints else "no endpoints"
@@ -565,23 +567,22 @@ def _real_api(api: Api, node_count: int, tail: str) -> Iterator[InventoryFinding
             (*where, "endpoints"), f"{saw}; expected two or more, because a test takes one of them away"
         )
     if api.token_id is None:
-        yield InventoryFinding((*where, "token_id"), f"is missing; expected USER@REALM!NAME{tail}")
+        yield InventoryFinding((*where, "token_id"), f"is missing; expected USER@REALM!NAME{_IF_REAL}")
     if api.token_secret is None:
-        yield InventoryFinding((*where, "token_secret"), f"is missing; expected a reference to a secret{tail}")
+        yield InventoryFinding((*where, "token_secret"), f"is missing; expected a reference to a secret{_IF_REAL}")
     if api.ca_file is None and not api.fingerprints:
-        yield InventoryFinding(where, f"has neither ca_file nor fingerprints; expected one of them{tail}")
+        yield InventoryFinding(where, f"has neither ca_file nor fingerprints; expected one of them{_IF_REAL}")
 
 
 def _real_node(where: Where, node: Node) -> Iterator[InventoryFinding]:
     """A node of a real site has an address, a known host key, and all that its BMC's driver needs."""
-    tail = "; it is needed on a real cluster (without a simulator block)"
     if node.address is None:
-        yield InventoryFinding((*where, "address"), f"is missing; expected an IP address or host name{tail}")
+        yield InventoryFinding((*where, "address"), f"is missing; expected an IP address or host name{_IF_REAL}")
     if node.ssh.known_hosts is None and node.ssh.host_key is None:
-        yield InventoryFinding((*where, "ssh"), f"has neither known_hosts nor host_key; expected one of them{tail}")
+        yield InventoryFinding((*where, "ssh"), f"has neither known_hosts nor host_key; expected one of them{_IF_REAL}")
     if node.bmc:
         for key, what in node.bmc.incomplete():
-            yield InventoryFinding((*where, "bmc", key) if key else (*where, "bmc"), f"{what}{tail}")
+            yield InventoryFinding((*where, "bmc", key) if key else (*where, "bmc"), f"{what}{_IF_REAL}")
 
 
 def simulated_site_touches_nothing_real(inventory: Inventory) -> Iterator[InventoryFinding]:

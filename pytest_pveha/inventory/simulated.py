@@ -16,7 +16,6 @@ from pytest_pveha.inventory.simulated_storage import (
     SimulatedReplication,
     SimulatedStorage,
     located,
-    replication_spec,
     storages_spec,
 )
 from pytest_pveha.inventory.storage import Ceph
@@ -399,7 +398,7 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
         "rules": rules_spec(simulator.rules),
         "groups": groups_spec(simulator.groups),
         "storages": storages_spec(simulator.storages),
-        "replication": replication_spec(simulator.replication),
+        "replication": [job.model_dump() for job in simulator.replication],
         "migration_mib": simulator.migration_bandwidth / 2**20,
         "link_mbit": simulator.link_speed,
         "boots_slow_down": simulator.boots_slow_down,

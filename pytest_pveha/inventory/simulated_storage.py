@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from ipaddress import ip_address
 from typing import Annotated, Any, Literal
 
@@ -95,8 +95,3 @@ def storages_spec(storages: Mapping[StorageId, SimulatedStorage]) -> list[dict[s
         }
         specs.append(spec)
     return specs
-
-
-def replication_spec(jobs: Sequence[SimulatedReplication]) -> list[dict[str, Any]]:
-    """The replication jobs as the simulator is told them."""
-    return [job.model_dump() for job in jobs]

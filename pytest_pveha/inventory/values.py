@@ -7,7 +7,7 @@ from collections.abc import Callable
 from datetime import date, datetime
 from ipaddress import ip_address, ip_interface, ip_network
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 from pydantic import BeforeValidator, Field, WithJsonSchema
 
@@ -133,20 +133,6 @@ def _pattern(pattern: str, expected: str) -> tuple[BeforeValidator, WithJsonSche
     )
 
 
-_SLUG = r"[a-z0-9][a-z0-9._-]{0,62}"
-_NODE = r"[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
-_VERSION = r"\d{1,3}(\.\d{1,3}){0,2}"
-_DIGEST = r"sha256:[0-9a-f]{64}"
-
-_slug = _pattern(_SLUG, "lower-case letters, digits, dot, dash and underscore, beginning with a letter or digit")
-_defect = _pattern(
-    _SLUG + r"|[^\x00\r\n]{1,1024}\.py",
-    "a name that `pveha sim defects` lists, or a Python file like ./our-outage.py",
-)
-_node = _pattern(_NODE, "a node's host name as PVE shows it: letters, digits and dashes")
-_cluster = _pattern(
-    r"[A-Za-z0-9][A-Za-z0-9-]{0,14}", "the name `pvecm status` shows: at most 15 letters, digits, dashes"
-)
 _GUEST = r"(vm|ct):[1-9]\d{2,8}"
 _is_guest = _matching(_GUEST, 'a guest like "vm:101" or "ct:102", with a number from 100')
 
@@ -195,11 +181,6 @@ def _guests(value: object) -> str:
         raise ValueError(f'{error}, or "tag:TAG", "pool:POOL" or "name:NAME"') from None
 
 
-_tag = _pattern(_TAG, "one tag of Proxmox VE: letters, digits and _ + . -")
-_pool = _pattern(_POOL, "the name of a resource pool")
-_version = _pattern(_VERSION, 'a version in quotes, like "9.1" or "9.1.9"')
-_token = _pattern(r"[^\s@!/:]+@[^\s@!/:]+![A-Za-z][A-Za-z0-9._-]+", 'an API token\'s id, like "pveha@pve!run"')
-_digest = _pattern(_DIGEST, "sha256: and 64 hex digits, as `pveha check -v FILE` prints it")
 _one_line = _matching(r"\S(.{0,126}\S)?", "a short text of at most 128 characters")
 
 
@@ -210,34 +191,29 @@ def _short_text(value: object) -> str:
     return _one_line(value)
 
 
-_label = BeforeValidator(_short_text), WithJsonSchema({"type": "string", "pattern": r"^(\S([\s\S]{0,126}\S)?\n*)$"})
-_storage = _pattern(r"[A-Za-z][A-Za-z0-9._-]{1,99}", "a storage id as in /etc/pve/storage.cfg")
-_mac = _pattern(r"[0-9A-Fa-f]{2}([:-][0-9A-Fa-f]{2}){5}", 'a MAC address like "02:00:5e:10:00:01"')
-_guid = _pattern(r"[0-9A-Fa-f]{8}-?([0-9A-Fa-f]{4}-?){3}[0-9A-Fa-f]{12}", "a GUID as `ipmitool mc guid` prints it")
-_network = _pattern(
-    r"corosync[0-7]|ceph_public|ceph_cluster|guest|migration|bmc",
-    "corosync0 to corosync7, ceph_public, ceph_cluster, guest, migration or bmc",
-)
-_interface = _pattern(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,14}", "a network interface of the nodes, like vmbr0 or eno1")
-_url = _pattern(r"https?://[^\s/?#@]+(/\S*)?", "an http:// or https:// address without user and password")
-_host_key = _pattern(
-    r"(ssh-ed25519|ssh-rsa|ecdsa-sha2-nistp(256|384|521)) [A-Za-z0-9+/]+={0,3}( .*)?",
-    "a public host key as ssh-keyscan prints it, without the host name: ssh-ed25519 AAAA…",
-)
-_user = _pattern(r"[A-Za-z0-9_][A-Za-z0-9._@\\-]{0,63}", "a user name")
+_SLUG = r"[a-z0-9][a-z0-9._-]{0,62}"
 
-_acl_path = _pattern(
-    r"/|/(access|mapping|nodes|pool|sdn|storage|vms)(/[A-Za-z0-9._-]+){0,4}",
-    "a path of the API's access control, like /, /vms or /vms/101",
-)
-_word = _pattern(r"[^\x00\r\n]{1,1024}", "one word of a command line, on one line")
-_guest_folder = _pattern(r"(/[A-Za-z0-9._-]+){1,8}", "a folder of the guest, from its root, like /var/tmp or /srv/data")
-
-Slug = Annotated[str, *_slug]
-DefectName = Annotated[str, *_defect]
+Slug = Annotated[
+    str, *_pattern(_SLUG, "lower-case letters, digits, dot, dash and underscore, beginning with a letter or digit")
+]
+DefectName = Annotated[
+    str,
+    *_pattern(
+        _SLUG + r"|[^\x00\r\n]{1,1024}\.py",
+        "a name that `pveha sim defects` lists, or a Python file like ./our-outage.py",
+    ),
+]
 """A planted defect's name, or a Python file, relative to the inventory's folder unless absolute."""
-NodeName = Annotated[str, *_node]
-ClusterName = Annotated[str, *_cluster]
+NodeName = Annotated[
+    str,
+    *_pattern(
+        r"[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?", "a node's host name as PVE shows it: letters, digits and dashes"
+    ),
+]
+ClusterName = Annotated[
+    str,
+    *_pattern(r"[A-Za-z0-9][A-Za-z0-9-]{0,14}", "the name `pvecm status` shows: at most 15 letters, digits, dashes"),
+]
 GuestIdText = Annotated[str, BeforeValidator(_guest_id), WithJsonSchema({"type": "string", "pattern": f"^({_GUEST})$"})]
 Machine = Annotated[str, BeforeValidator(_machine), WithJsonSchema({"type": "string", "minLength": 1})]
 """A guest's id, or the IP address of a machine outside the cluster."""
@@ -245,24 +221,55 @@ GuestSelector = Annotated[
     str, BeforeValidator(_guests), WithJsonSchema({"type": "string", "pattern": f"^({_GUEST}|{_SELECTOR})$"})
 ]
 """A guest's id, or ``tag:TAG``, ``pool:POOL`` or ``name:NAME``."""
-Tag = Annotated[str, *_tag]
-Pool = Annotated[str, *_pool]
-Version = Annotated[str, *_version]
-TokenId = Annotated[str, *_token]
-NodeDigest = Annotated[str, *_digest]
-Label = Annotated[str, *_label]
-StorageId = Annotated[str, *_storage]
-Mac = Annotated[str, *_mac]
-Guid = Annotated[str, *_guid]
-NetworkName = Annotated[str, *_network]
-Interface = Annotated[str, *_interface]
+Tag = Annotated[str, *_pattern(_TAG, "one tag of Proxmox VE: letters, digits and _ + . -")]
+Pool = Annotated[str, *_pattern(_POOL, "the name of a resource pool")]
+Version = Annotated[str, *_pattern(r"\d{1,3}(\.\d{1,3}){0,2}", 'a version in quotes, like "9.1" or "9.1.9"')]
+TokenId = Annotated[
+    str, *_pattern(r"[^\s@!/:]+@[^\s@!/:]+![A-Za-z][A-Za-z0-9._-]+", 'an API token\'s id, like "pveha@pve!run"')
+]
+NodeDigest = Annotated[
+    str, *_pattern(r"sha256:[0-9a-f]{64}", "sha256: and 64 hex digits, as `pveha check -v FILE` prints it")
+]
+Label = Annotated[
+    str, BeforeValidator(_short_text), WithJsonSchema({"type": "string", "pattern": r"^(\S([\s\S]{0,126}\S)?\n*)$"})
+]
+StorageId = Annotated[str, *_pattern(r"[A-Za-z][A-Za-z0-9._-]{1,99}", "a storage id as in /etc/pve/storage.cfg")]
+Mac = Annotated[str, *_pattern(r"[0-9A-Fa-f]{2}([:-][0-9A-Fa-f]{2}){5}", 'a MAC address like "02:00:5e:10:00:01"')]
+Guid = Annotated[
+    str, *_pattern(r"[0-9A-Fa-f]{8}-?([0-9A-Fa-f]{4}-?){3}[0-9A-Fa-f]{12}", "a GUID as `ipmitool mc guid` prints it")
+]
+NetworkName = Annotated[
+    str,
+    *_pattern(
+        r"corosync[0-7]|ceph_public|ceph_cluster|guest|migration|bmc",
+        "corosync0 to corosync7, ceph_public, ceph_cluster, guest, migration or bmc",
+    ),
+]
+Interface = Annotated[
+    str, *_pattern(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,14}", "a network interface of the nodes, like vmbr0 or eno1")
+]
+_url = _pattern(r"https?://[^\s/?#@]+(/\S*)?", "an http:// or https:// address without user and password")
 Url = Annotated[str, *_url]
-HostKey = Annotated[str, *_host_key]
-User = Annotated[str, *_user]
-Word = Annotated[str, *_word]
+HostKey = Annotated[
+    str,
+    *_pattern(
+        r"(ssh-ed25519|ssh-rsa|ecdsa-sha2-nistp(256|384|521)) [A-Za-z0-9+/]+={0,3}( .*)?",
+        "a public host key as ssh-keyscan prints it, without the host name: ssh-ed25519 AAAA…",
+    ),
+]
+User = Annotated[str, *_pattern(r"[A-Za-z0-9_][A-Za-z0-9._@\\-]{0,63}", "a user name")]
+Word = Annotated[str, *_pattern(r"[^\x00\r\n]{1,1024}", "one word of a command line, on one line")]
 Argv = Annotated[tuple[Word, ...], Field(min_length=1)]
-AclPath = Annotated[str, *_acl_path]
-GuestFolder = Annotated[str, *_guest_folder]
+AclPath = Annotated[
+    str,
+    *_pattern(
+        r"/|/(access|mapping|nodes|pool|sdn|storage|vms)(/[A-Za-z0-9._-]+){0,4}",
+        "a path of the API's access control, like /, /vms or /vms/101",
+    ),
+]
+GuestFolder = Annotated[
+    str, *_pattern(r"(/[A-Za-z0-9._-]+){1,8}", "a folder of the guest, from its root, like /var/tmp or /srv/data")
+]
 
 _duration_schema = WithJsonSchema(
     {"type": "string", "pattern": f"^{_DURATION}( {_DURATION}){{0,4}}$", "examples": ["5 min"]}
@@ -315,11 +322,11 @@ def joined(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def _endpoint(default: int) -> BeforeValidator:
-    return BeforeValidator(lambda value: joined(*host_port(_text(value, 'an address like "192.0.2.11:8006"'), default)))
+def _endpoint(value: object) -> str:
+    return joined(*host_port(_text(value, 'an address like "192.0.2.11:8006"'), 8006))
 
 
-Endpoint = Annotated[str, _endpoint(8006), WithJsonSchema({"type": "string", "minLength": 1})]
+Endpoint = Annotated[str, BeforeValidator(_endpoint), WithJsonSchema({"type": "string", "minLength": 1})]
 """``host:port`` of a PVE API; the default port is 8006."""
 
 
@@ -443,11 +450,7 @@ FilePath = Annotated[Path, BeforeValidator(_path), WithJsonSchema({"type": "stri
 """A file, relative to the inventory's folder unless absolute; ``~`` is the home folder. It is only opened when used."""
 
 
-def _names(value: object) -> Any:
-    return (value,) if isinstance(value, str) else value
-
-
-OneOrMore = BeforeValidator(_names)
+OneOrMore = BeforeValidator(lambda value: (value,) if isinstance(value, str) else value)
 """Accepts a single text as a list of one."""
 
 
