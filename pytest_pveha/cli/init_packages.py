@@ -12,7 +12,7 @@ from pytest_pveha.cli.output import instructions
 from pytest_pveha.cli.questions import ask
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.catalogue import FAULTS
-from pytest_pveha.handles.nodes.installed import missing_programs
+from pytest_pveha.handles.nodes.software import missing_programs
 from pytest_pveha.passes import forget
 from pytest_pveha.staging.provision import disk_image
 from pytest_pveha.terms.packages import CURL, IPMITOOL, PROGRAMS, Program, install_lines

@@ -123,11 +123,7 @@ class PowerOnly:
 
 def sockets(host: str, port: int) -> frozenset[tuple[str, int]]:
     """Resolve ``host`` to pairs of IP address and port, to recognise two names of one BMC. Empty if that fails."""
-    resolved = set()
     try:
-        for _, socket_address in ways(host, port):
-            ip_address = str(socket_address[0])
-            resolved.add((ip_address, port))
+        return frozenset((str(socket_address[0]), port) for _, socket_address in ways(host, port))
     except OSError:
         return frozenset()
-    return frozenset(resolved)

@@ -20,8 +20,7 @@ from pytest_pveha.handles.cluster.corosync_only import BareCluster, NoApi
 from pytest_pveha.handles.driver import BmcDriver, PduDriver, Place
 from pytest_pveha.handles.guests.agent import inside
 from pytest_pveha.handles.guests.application import Client, Host, Page
-from pytest_pveha.handles.guests.clustered_service import ClusteredService
-from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes, TcpProbe
+from pytest_pveha.handles.guests.guest import ClusteredService, Guest, Guests, Nodes, TcpProbe
 from pytest_pveha.handles.layout import Layout
 from pytest_pveha.handles.monitoring import monitoring_of
 from pytest_pveha.handles.node import BmcIdentity, Node
@@ -39,6 +38,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.driver import Driver
 from pytest_pveha.inventory.hardware import Node as NodeBlock
 from pytest_pveha.inventory.hardware import Operator as OperatorBlock
+from pytest_pveha.inventory.rooms import rooms_of
 from pytest_pveha.inventory.workload import Guest as GuestBlock
 from pytest_pveha.inventory.workload import Probe
 
@@ -155,12 +155,8 @@ def _replica_rpo(inventory: InventoryFile) -> dict[str, float]:
 def layout_of(inventory: InventoryFile) -> Layout:
     """Return the site's rooms, power feeds, switches and tiebreakers, as the inventory names them."""
     model = inventory.model
-    rooms: dict[str, tuple[str, ...]] = {}
-    for name, node in model.nodes.items():
-        if node.room:
-            rooms[node.room] = (*rooms.get(node.room, ()), name)
     layout = Layout(
-        rooms=rooms,
+        rooms={room: tuple(nodes) for room, nodes in rooms_of(inventory).items()},
         feeds={name: tuple(node.feed) for name, node in model.nodes.items()},
         ups={name: feed.ups for name, feed in model.feeds.items()},
         switches={name: tuple(network.switch) for name, network in model.networks.items()},

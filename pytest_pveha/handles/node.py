@@ -330,11 +330,11 @@ class Node:
 
     def host_name(self, deadline: Deadline | None = None) -> str:
         """Return the machine's own host name up to the first dot, which is PVE's name of the node."""
-        return self._read(deadline, "hostname").strip().partition(".")[0]
+        return self.command(deadline, "hostname").strip().partition(".")[0]
 
     def machine_id(self, deadline: Deadline | None = None) -> str:
         """Return the installation's id (machine-id(5)). A new installation has a new one; a clone has the same."""
-        machine_id = self._read(deadline, "cat", "/etc/machine-id").strip()
+        machine_id = self.command(deadline, "cat", "/etc/machine-id").strip()
         if not re.fullmatch("[0-9a-f]{32}", machine_id):
             raise ProtocolError(f"node {self.name}: its machine id is {machine_id[:60]!r}, expected 32 hex digits")
         return machine_id
@@ -374,7 +374,7 @@ class Node:
 
     def pids(self, deadline: Deadline | None = None) -> frozenset[int]:
         """Return the ids of all processes."""
-        numbers = self._read(deadline, "ps", "-e", "-o", "pid=").split()
+        numbers = self.command(deadline, "ps", "-e", "-o", "pid=").split()
         if not numbers or not all(_PID.fullmatch(word) for word in numbers):
             raise ProtocolError(f"node {self.name}: `ps` lists no processes: {' '.join(numbers)[:60]!r}")
         return frozenset(map(int, numbers))
@@ -452,7 +452,7 @@ class Node:
 
     def command(self, deadline: Deadline | None = None, *words: str) -> str:
         """Return the output of a command that only reads; ProtocolError if it fails or isn't installed."""
-        return self._read(deadline, *words)
+        return self._run(deadline, *words).stdout.decode(errors="replace")
 
     @property
     def host(self) -> Host:
@@ -501,9 +501,6 @@ class Node:
 
     def _run(self, deadline: Deadline | None, *words: str) -> CommandResult:
         return good(self.name, quote(*words), self.ssh.run(quote(*words), deadline=deadline, reads=True))
-
-    def _read(self, deadline: Deadline | None, *words: str) -> str:
-        return self._run(deadline, *words).stdout.decode(errors="replace")
 
     def close(self) -> None:
         """Close its connections."""

@@ -14,8 +14,7 @@ from pytest_pveha.handles.ceph import Ceph
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.cluster.cluster_lease import FOLDER, ON_ONE_NODE
 from pytest_pveha.handles.guests.agent import Inside
-from pytest_pveha.handles.guests.clustered_service import ClusteredService
-from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
+from pytest_pveha.handles.guests.guest import ClusteredService, Guest, Guests, Nodes
 from pytest_pveha.handles.layout import Layout
 from pytest_pveha.handles.monitoring import Monitoring
 from pytest_pveha.handles.nodes.zfs_cache import without_cache

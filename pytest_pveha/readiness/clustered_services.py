@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from pytest_pveha.handles.guests.clustered_service import ClusteredService
+from pytest_pveha.handles.guests.guest import ClusteredService
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check, needs_proxmox
@@ -64,9 +64,7 @@ def _apart(observer: Observer) -> Answer:
 def _silent_members(observer: Observer) -> set[str]:
     """Return the services' members without HA that don't respond. A silent HA guest has a check of its own."""
     site = observer.site
-    members: set[str] = set()
-    for service in site.services:
-        members.update(service.members)
+    members = {sid for service in site.services for sid in service.members}
     asked = [guest for guest in site.without_ha if guest.sid in members]
     findings = not_responding(observer, asked, _respond.code)
     return {finding.subject for finding in findings if finding.verdict == "rejected"}

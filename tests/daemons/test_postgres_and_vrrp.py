@@ -17,8 +17,7 @@ from lab import AMPLE, Lab, Machine, needs
 from pytest_pveha.cli.describe.applications import proposal
 from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.handles.connect import probed
-from pytest_pveha.handles.guests.clustered_service import ClusteredService
-from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.guests.guest import ClusteredService, Guest
 from pytest_pveha.inventory.workload import Probe
 from pytest_pveha.judge.claims import ClaimVerdict
 from pytest_pveha.judge.gathering import gather

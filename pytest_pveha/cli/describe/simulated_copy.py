@@ -12,7 +12,7 @@ from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.source import Source
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.ceph import shell
-from pytest_pveha.handles.cluster.ha_rules import avoids
+from pytest_pveha.handles.cluster.ha_config import avoids
 from pytest_pveha.handles.guests.guest_devices import has_agent
 from pytest_pveha.handles.network import bonds, ring_cards
 from pytest_pveha.handles.node import Node

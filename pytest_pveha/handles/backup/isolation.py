@@ -24,8 +24,6 @@ _UNTIED = ("hookscript", "startup", "vmstate", "ivshmem")
 _SPICE = re.compile(r"(?:host=)?spice\b")
 _OWN_SOCKET = "socket"
 """A serial port with this value is the guest's own socket on the node, named by its VM id."""
-_FOREIGN_MOUNT = re.compile(r"/")
-"""A mount point that begins like this is a folder or a device of the host."""
 _DRIVE = re.compile(r"(?:scsi|virtio|sata|ide|efidisk|tpmstate|mp)\d+|rootfs")
 _OWNER = re.compile(r"[^:/]+:(?:.*/)?(?:vm|base|subvol|basevol)-(?P<number>\d+)-[^/]+")
 """A volume's own name has its owner's number. A linked clone's id has its base first (pve-storage, parse_volname)."""
@@ -97,7 +95,7 @@ def hazards(settings: Mapping[str, str]) -> list[str]:
     for key, value in sorted(settings.items()):
         if key.startswith("serial") and value == _OWN_SOCKET:
             continue
-        mount = re.fullmatch(r"mp\d+", key) and _FOREIGN_MOUNT.match(value)
+        mount = re.fullmatch(r"mp\d+", key) and value.startswith("/")  # a folder or a device of the host
         if HAZARDS.fullmatch(key) or mount:
             keys.append(key)
     return keys

@@ -23,6 +23,7 @@ from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.backup.backups import Backup
 from pytest_pveha.handles.cluster.cluster import guest_path
+from pytest_pveha.handles.cluster.tasks import task_id
 from pytest_pveha.handles.json_reply import JsonObject, an_object, kind, some_rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, all_of, ignoring_errors, piped, quote
@@ -127,7 +128,7 @@ class RestoredGuests:
         path, number = api_path("nodes", node, "tasks"), GuestId.of(sid).number
         wanted: dict[str, Any] = {"vmid": number, "since": int(since), "source": "all", "limit": 50}
         rows = some_rows(self._api.get(path, deadline=deadline, **wanted).value, f"GET {path}")
-        tasks = [_task(row) for row in rows if row.word("upid").endswith(_end_of_upid(sid, user or self.user))]
+        tasks = [_task(row) for row in rows if row.word("upid").endswith(_end_oftask_id(sid, user or self.user))]
         return tuple(sorted((task for task in tasks if task.started >= int(since)), key=lambda task: -task.started))
 
     def log(self, upid: str, node: str, deadline: Deadline | None = None) -> tuple[str, ...]:
@@ -158,7 +159,7 @@ class RestoredGuests:
         # LXC/Create.pm, sanitize_and_merge_config); ours have no MAC address, so they get new ones anyway
         params |= {"archive": backup.volume, "unique": True} if vm else {"ostemplate": backup.volume, "restore": True}
         params |= {"live-restore": True} if live else {}
-        return _upid(self._api.post(path, deadline=deadline, **params).value, f"POST {path}")
+        return task_id(self._api.post(path, deadline=deadline, **params).value, f"POST {path}")
 
     def drop(self, sid: str, node: Node, keys: tuple[str, ...], deadline: Deadline) -> None:
         """Delete these keys from its configuration, on its node, because only root may delete some of them."""
@@ -174,12 +175,12 @@ class RestoredGuests:
     def start(self, sid: str, node: str, deadline: Deadline) -> str:
         """Start the guest; return the task."""
         path = guest_path(sid, node, "status", "start")
-        return _upid(self._api.post(path, deadline=deadline).value, f"POST {path}")
+        return task_id(self._api.post(path, deadline=deadline).value, f"POST {path}")
 
     def stop(self, sid: str, node: str, deadline: Deadline) -> str:
         """Stop the guest at once; return the task."""
         path = guest_path(sid, node, "status", "stop")
-        return _upid(self._api.post(path, deadline=deadline).value, f"POST {path}")
+        return task_id(self._api.post(path, deadline=deadline).value, f"POST {path}")
 
     def stop_task(self, upid: str, node: str, deadline: Deadline) -> None:
         """Abort the task."""
@@ -191,7 +192,7 @@ class RestoredGuests:
         Without ``purge``, which rewrites the cluster's backup jobs.
         """
         path = guest_path(sid, node)
-        return _upid(self._api.delete(path, deadline=deadline).value, f"DELETE {path}")
+        return task_id(self._api.delete(path, deadline=deadline).value, f"DELETE {path}")
 
     def forget(self, sid: str, node: Node, keys: Iterable[str], deadline: Deadline) -> None:
         """Remove these ``unusedN`` from the configuration's file. PVE's own tools would free their volumes."""
@@ -218,7 +219,7 @@ def dead_man(sid: str, node: str, tag: str, user: str, since: int) -> tuple[Shel
         "pvenode", "task", "list", "--source", "all", "--vmid", number, "--typefilter", _restore_task_type(sid),
         "--since", str(since), "--output-format", "json",
     )  # fmt: skip
-    is_our_restore = piped(list_restores, quote("grep", "-qF", _end_of_upid(sid, user)))
+    is_our_restore = piped(list_restores, quote("grep", "-qF", _end_oftask_id(sid, user)))
     # drop the lines ``unusedN`` first: they may name volumes that aren't ours, which ``destroy`` would free
     destroy = (quote(*_delete_keys_command(UNUSED, conf)), quote(tool, "destroy", number))
     stop = ignoring_errors(quote(tool, "stop", number))
@@ -246,7 +247,7 @@ def _restore_task_type(sid: str) -> str:
     return "qmrestore" if GuestId.of(sid).is_vm else "vzrestore"
 
 
-def _end_of_upid(sid: str, user: str) -> str:
+def _end_oftask_id(sid: str, user: str) -> str:
     """Return the end of the task id of a restore to that number by that user or token."""
     return f":{_restore_task_type(sid)}:{GuestId.of(sid).number}:{user}:"
 
@@ -268,9 +269,3 @@ def _for_lxc(config: JsonObject) -> dict[str, str]:
 def _task(row: JsonObject) -> TaskState:
     ended = row.word("status", "") if row.values.get("endtime") else ""
     return TaskState(row.word("upid"), row.count("starttime"), ended or ("?" if row.values.get("endtime") else ""))
-
-
-def _upid(value: object, where: str) -> str:
-    if not isinstance(value, str):
-        raise ProtocolError(f"{where}: expected the id of a task, got {kind(value)}; whether it runs is unknown")
-    return value

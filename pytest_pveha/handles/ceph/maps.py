@@ -325,11 +325,7 @@ def osd_usage_of(rows: Iterable[JsonObject]) -> dict[int, OsdUsage]:
 
 def stored_of(body: JsonObject) -> dict[int, int]:
     """Parse ``ceph df``: the bytes that each pool's users have stored, without copies."""
-    stored = {}
-    for row in body.rows("pools"):
-        stats = row.part("stats", needed=True)
-        stored[row.count("id")] = stats.count("stored")
-    return stored
+    return {row.count("id"): row.part("stats", needed=True).count("stored") for row in body.rows("pools")}
 
 
 def mons_of(body: JsonObject) -> Mons:

@@ -12,11 +12,18 @@ from typing import Any, ClassVar, TypeVar, cast
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import AuthRefused, ProtocolError
 from pytest_pveha.handles.cluster import access, preconditions, schedules
-from pytest_pveha.handles.cluster.cluster_nodes import ClusterNodes
-from pytest_pveha.handles.cluster.ha_config import Rules, rule_errors, rule_settings, settings_by_name
-from pytest_pveha.handles.cluster.ha_moves import MoveRefusal, refusal_in
-from pytest_pveha.handles.cluster.ha_rules import avoids
-from pytest_pveha.handles.cluster.ha_status import FRESH, NOBODY, HaService, Lrm, Manager, parse_armed, parse_manager
+from pytest_pveha.handles.cluster.ha_config import Rules, avoids, rule_errors, rule_settings, settings_by_name
+from pytest_pveha.handles.cluster.ha_status import (
+    FRESH,
+    NOBODY,
+    HaService,
+    Lrm,
+    Manager,
+    MoveRefusal,
+    parse_armed,
+    parse_manager,
+    refusal_in,
+)
 from pytest_pveha.handles.cluster.membership import (
     FFSPLIT,
     Exchange,
@@ -37,12 +44,13 @@ from pytest_pveha.handles.cluster.resources import (
     parse_load,
     sid_of,
 )
-from pytest_pveha.handles.cluster.tasks import BackupJob, RecentTask, RunningTask, parse_backup_job, parse_task
+from pytest_pveha.handles.cluster.tasks import BackupJob, RecentTask, RunningTask, parse_backup_job, parse_task, task_id
 from pytest_pveha.handles.guests import vm_counts
 from pytest_pveha.handles.guests.guest_devices import Hardware, hardware
-from pytest_pveha.handles.json_reply import JsonObject, an_object, kind, of_type, once, some_rows
+from pytest_pveha.handles.json_reply import JsonObject, an_object, of_type, once, some_rows
 from pytest_pveha.handles.network import services
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.node_set import Nodes
 from pytest_pveha.handles.wire.proxmoxer_reader import ProxmoxResource, reader
 from pytest_pveha.handles.wire.pve_api import WHOLE_LOG, PveApi, Reply, api_path
 from pytest_pveha.passes import in_parallel, once_per_pass
@@ -79,6 +87,21 @@ _NODE = re.compile(r"\bnode=([A-Za-z0-9.-]+)")
 """The node in a line of a resource mapping."""
 _MIGRATED = "have been migrated to rules"
 """PVE 9's answer, with status 500, to a question about HA groups, which it no longer has (recorded on PVE 9.1.9)."""
+
+
+class ClusterNodes(Nodes):
+    """``for node in cluster.nodes`` works, and so does ``cluster.nodes("pve1").status.get()``."""
+
+    def __init__(self, members: Iterable[Node], api: ProxmoxResource) -> None:
+        super().__init__(members)
+        self._api = api
+
+    def __call__(self, node: Node | str) -> ProxmoxResource:
+        return self._api.nodes(node.name if isinstance(node, Node) else node)
+
+    def get(self) -> Any:
+        """Return the API's list of nodes."""
+        return self._api.nodes.get()
 
 
 class Cluster:
@@ -165,11 +188,8 @@ class Cluster:
     def addresses(self, deadline: Deadline | None = None) -> dict[str, str]:
         """Return the nodes' addresses for everything but corosync: what each node's name resolves to there (pmxcfs)."""
         path = "/cluster/status"
-        addresses = []
-        for row in of_type(self._rows(path, deadline), "node"):
-            if row.values.get("ip"):
-                addresses.append((row.name("name"), row.word("ip")))
-        return once(addresses, f"GET {path}")
+        nodes = of_type(self._rows(path, deadline), "node")
+        return once([(row.name("name"), row.word("ip")) for row in nodes if row.values.get("ip")], f"GET {path}")
 
     def votes(self, deadline: Deadline | None = None) -> dict[str, int]:
         """Return each node's configured votes. PVE writes them as text."""
@@ -209,10 +229,7 @@ class Cluster:
     def _corosync_nodes(self, deadline: Deadline | None) -> dict[str, JsonObject]:
         """Return each node's row in corosync's configuration."""
         path = "/cluster/config/nodes"
-        nodes = []
-        for row in self._rows(path, deadline):
-            nodes.append((corosync_name(row), row))
-        return once(nodes, f"GET {path}")
+        return once([(corosync_name(row), row) for row in self._rows(path, deadline)], f"GET {path}")
 
     def _links(self, row: JsonObject, deadline: Deadline | None) -> dict[int, str]:
         """Return the resolved address of each link in a node's row of corosync's configuration."""
@@ -241,9 +258,7 @@ class Cluster:
         That is the first link of the highest ``knet_link_priority`` (corosync.conf(5), link_mode passive).
         """
         interfaces = dict(self._object("/cluster/config/totem", deadline).part("interface").parts())
-        priorities = []
-        for number in sorted(interfaces):
-            priorities.append(interfaces[number].count("knet_link_priority", 1))
+        priorities = [interfaces[number].count("knet_link_priority", 1) for number in sorted(interfaces)]
         return priorities.index(max(priorities)) if priorities else 0
 
     def quorum_device(self, deadline: Deadline | None = None) -> QuorumDevice | None:
@@ -443,8 +458,6 @@ class Cluster:
         broken = set()
         for row in rows:
             for key in ("checks", "errors"):
-                if key not in row.values:
-                    continue
                 if any(problem.word("severity") == "error" for problem in row.rows(key)):
                     broken.add(row.word("id"))
         return frozenset(broken)
@@ -458,11 +471,8 @@ class Cluster:
 
     def running_tasks(self, deadline: Deadline | None = None) -> tuple[RunningTask, ...]:
         """Return the unfinished tasks of all nodes."""
-        tasks = []
-        for row in self._rows("/cluster/tasks", deadline):
-            if not row.count("endtime", 0):
-                tasks.append(RunningTask(row.word("type"), row.word("id", ""), row.name("node")))
-        return tuple(tasks)
+        unfinished = [row for row in self._rows("/cluster/tasks", deadline) if not row.count("endtime", 0)]
+        return tuple(RunningTask(row.word("type"), row.word("id", ""), row.name("node")) for row in unfinished)
 
     def backup_jobs(self, deadline: Deadline | None = None, *, idle: bool = False) -> tuple[BackupJob, ...]:
         """Return the backup jobs that will run again; with ``idle`` all (pve-manager, PVE/API2/Backup.pm)."""
@@ -637,11 +647,8 @@ class Cluster:
 
     def pending(self, sid: str, node: str, deadline: Deadline | None = None) -> tuple[str, ...]:
         """Return the settings of a guest that its next start changes or deletes (pve-guest-common, GuestHelpers.pm)."""
-        keys = []
-        for row in self._rows(guest_path(sid, node, "pending"), deadline):
-            if "pending" in row.values or row.count("delete", 0):
-                keys.append(row.word("key"))
-        return tuple(sorted(keys))
+        rows = self._rows(guest_path(sid, node, "pending"), deadline)
+        return tuple(sorted(row.word("key") for row in rows if "pending" in row.values or row.count("delete", 0)))
 
     # --- our API token ---------------------------------------------------------------------------------------------
 
@@ -705,10 +712,7 @@ class Cluster:
     def start(self, sid: str, node: str, deadline: Deadline) -> str:
         """Ask for a guest's start; return the id of the task."""
         path = guest_path(sid, node, "status", "start")
-        task = self._api.post(path, deadline=deadline).value
-        if not isinstance(task, str):
-            raise ProtocolError(f"POST {path}: expected the id of a task, got {kind(task)}; whether it runs is unknown")
-        return task
+        return task_id(self._api.post(path, deadline=deadline).value, f"POST {path}")
 
     def shut_down(self, sid: str, node: str, deadline: Deadline, within: float = 0.0) -> None:
         """Ask a guest to power itself off. If it doesn't, the task fails and the guest runs on."""

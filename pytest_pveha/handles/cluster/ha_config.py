@@ -1,15 +1,53 @@
-"""HA's configured resources, rules and groups, and the nodes that they allow for each service."""
+"""HA's configured resources, rules and groups, and the nodes that they allow for each service.
+
+Sources of the rules' keys and values: pve-ha-manager 5.0 to 5.2 (Rules.pm, Rules/NodeAffinity.pm,
+Rules/ResourceAffinity.pm, API2/HA/Rules.pm), and for the ``affinity`` of a node affinity, pve-manager 9.2.6
+(www/manager6/ha/rules/NodeAffinityRuleEdit.js).
+"""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from pytest_pveha.handles.cluster.ha_rules import avoids, unknown
 from pytest_pveha.handles.json_reply import JsonObject, once
 
 _NO_SETTING = ("digest", "order", "errors")
 """Keys of a configuration row that aren't settings."""
+
+
+_TRUTH = "0|1|true|false|"
+_NODE = r"[A-Za-z0-9.-]+(:\d+)?"
+_COMMON = {
+    "type": ".*",
+    "comment": ".*",
+    "disable": _TRUTH,
+    "resources": r"([a-z]+:\d+(, ?[a-z]+:\d+)*)?",
+    "affinity": "positive|negative",
+}
+_KNOWN = {
+    "node-affinity": {**_COMMON, "strict": _TRUTH, "nodes": f"({_NODE}(, ?{_NODE})*)?"},
+    "resource-affinity": _COMMON,
+}
+"""Type of rule → key → pattern of its values."""
+
+
+def unknown(rule: Mapping[str, str]) -> str:
+    """Return the settings of the rule that we don't know, such as ``weight=3``; empty if we know all."""
+    known = _KNOWN.get(rule.get("type", ""))
+    if known is None:
+        return f"type={rule.get('type', '')[:60]}"
+    return ", ".join(
+        f"{key[:60]}={value[:60]}"
+        for key, value in rule.items()
+        if key not in known or not re.fullmatch(known[key], value, re.DOTALL)
+    )
+
+
+def avoids(rule: Mapping[str, str]) -> bool:
+    """Return whether the rule is a negative node affinity: its nodes are those to stay away from."""
+    return rule.get("type") == "node-affinity" and rule.get("affinity") == "negative"
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,9 +154,7 @@ def settings_by_name(rows: list[JsonObject], name_key: str) -> dict[str, dict[st
     """Return each row's settings as texts, by the value of its ``name_key``."""
     if not rows:
         return {}
-    pairs = []
-    for row in rows:
-        pairs.append((row.word(name_key), row.texts(without=(name_key, *_NO_SETTING))))
+    pairs = [(row.word(name_key), row.texts(without=(name_key, *_NO_SETTING))) for row in rows]
     return once(pairs, rows[0].where)
 
 

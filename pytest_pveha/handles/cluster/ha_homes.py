@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 
 from pytest_pveha.handles.cluster.cluster import Rules
-from pytest_pveha.handles.cluster.ha_rules import avoids
+from pytest_pveha.handles.cluster.ha_config import avoids
 
 NOWHERE: frozenset[str] = frozenset()
 """The service stays where it is."""

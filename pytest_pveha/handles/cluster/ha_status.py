@@ -181,17 +181,10 @@ def _parse_services(service_status: JsonObject) -> dict[str, HaService]:
 
 def _nodes_in_maintenance(requests: JsonObject, nodes: Mapping[str, str], lrms: Mapping[str, Lrm]) -> frozenset[str]:
     """Return the nodes for which a request, the CRM or their own LRM says ``maintenance``."""
-    names = set()
-    for node, request in requests.parts():
-        if node in nodes and request.truth("maintenance", False):
-            names.add(node)
-    for node, state in nodes.items():
-        if state == "maintenance":
-            names.add(node)
-    for node, lrm in lrms.items():
-        if lrm.mode == "maintenance":
-            names.add(node)
-    return frozenset(names)
+    requested = {node for node, request in requests.parts() if node in nodes and request.truth("maintenance", False)}
+    by_crm = {node for node, state in nodes.items() if state == "maintenance"}
+    by_lrm = {node for node, lrm in lrms.items() if lrm.mode == "maintenance"}
+    return frozenset(requested | by_crm | by_lrm)
 
 
 def parse_armed(rows: list[JsonObject]) -> bool | None:
@@ -200,10 +193,7 @@ def parse_armed(rows: list[JsonObject]) -> bool | None:
     Before pve-ha-manager 5.1.3 HA can't be disarmed, and has no row about fencing. Since then each LRM's row also
     mentions its watchdog, which tells the versions apart.
     """
-    states = set()
-    for row in of_type(rows, "fencing"):
-        if "armed-state" in row.values:
-            states.add(row.word("armed-state"))
+    states = {row.word("armed-state") for row in of_type(rows, "fencing") if "armed-state" in row.values}
     if states:
         return states.issubset({"armed", "standby"})
     if len(rows) == 1 and of_type(rows, "quorum"):  # HA has never had a master
@@ -212,3 +202,28 @@ def parse_armed(rows: list[JsonObject]) -> bool | None:
     if not lrm_texts or any("watchdog" in text for text in lrm_texts):
         return None
     return True  # this version can't be disarmed
+
+
+@dataclass(frozen=True, slots=True)
+class MoveRefusal:
+    """Why HA won't move a service to a node."""
+
+    by_own_rule: bool
+    """Whether its node affinity forbids the node, or prefers another while failback is on. Waiting doesn't help."""
+    why: str
+
+
+def refusal_in(reply: object, request: str) -> MoveRefusal | None:
+    """Return the reply's refusal; None if it has none. Version 8 replies with nothing.
+
+    A request to migrate or relocate a service is queued in any case, and the manager drops it if the reply has
+    ``blocking-resources`` (pve-ha-manager 5.2.0, API2/HA/Resources.pm). The cause ``node-affinity`` is in a later
+    Helpers.pm, get_resource_motion_info.
+    """
+    if not isinstance(reply, dict) or not reply.get("blocking-resources"):
+        return None
+    blocking = an_object(reply, request).rows("blocking-resources")
+    if any(row.word("cause", "") == "node-affinity" for row in blocking):
+        return MoveRefusal(by_own_rule=True, why="its HA rule wants it on another node")
+    others = ", ".join(row.word("sid", "another guest") for row in blocking)
+    return MoveRefusal(by_own_rule=False, why=f"HA refuses the move because of {others}")

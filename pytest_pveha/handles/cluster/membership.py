@@ -72,10 +72,7 @@ def parse_membership(reply: Reply, request: str) -> Membership:
             f"is {reply.endpoint} the right endpoint? A single standby node needs `pvecm create NAME` first"
         )
     members = of_type(rows, "node")
-    states = []
-    for member in members:
-        states.append((member.name("name"), member.truth("online")))
-    online = once(states, request)
+    online = once([(member.name("name"), member.truth("online")) for member in members], request)
 
     responders = [member.name("name") for member in members if member.truth("local", False)]
     endpoint_is_node = reply.endpoint in online

@@ -6,7 +6,8 @@ import re
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
-from pytest_pveha.handles.json_reply import JsonObject
+from pytest_pveha.errors import ProtocolError
+from pytest_pveha.handles.json_reply import JsonObject, kind
 
 _ENDED_WELL = re.compile(r"|OK|RUNNING|WARNINGS: \d+")
 """A task's status if it hasn't failed (pve-common, UPID.pm, status_is_error)."""
@@ -96,3 +97,10 @@ def _duration(task: JsonObject) -> int | None:
     begin = task.count("starttime", 0)
     end = task.count("endtime", 0)
     return end - begin if 0 < begin <= end else None
+
+
+def task_id(reply: object, request: str) -> str:
+    """Return the id of the task that a request has begun. ProtocolError if the reply is anything else."""
+    if not isinstance(reply, str):
+        raise ProtocolError(f"{request}: expected the id of a task, got {kind(reply)}; whether it runs is unknown")
+    return reply

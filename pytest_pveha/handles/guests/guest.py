@@ -223,3 +223,20 @@ class Stranded(Guests):
     def resetting(self, every: Nodes) -> Nodes:
         """Return the nodes that reset themselves without quorum, because their LRM holds a lock and so a watchdog."""
         return Nodes(node for node in every if node.name in self.guarding | {*self.homes.values()})
+
+
+@dataclass(frozen=True, slots=True)
+class ClusteredService:
+    """An entry of the inventory's ``services``."""
+
+    members: tuple[str, ...]
+    needs: int
+    """How many members must run."""
+    rto: float
+    address: Guest
+    """Its probes, which are asked like those of a guest. The ``sid`` is ``service:NAME``."""
+
+    @property
+    def subject(self) -> str:
+        """What the journal and findings call it."""
+        return self.address.sid

@@ -15,7 +15,7 @@ from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
-from pytest_pveha.handles.storage.storages import mounts
+from pytest_pveha.handles.storage.storages import mount_of, mounts
 from pytest_pveha.terms.property_strings import main_value
 
 _LXC_FILES = re.compile(r"lxc\.(?:include|seccomp\.profile|mount\.fstab)")
@@ -263,11 +263,6 @@ def on_own_disk(node: Node, path: str, deadline: Deadline | None = None) -> bool
     """Return whether the path's data is on a disk of that node, by what is mounted there."""
     if not holds_data(path):
         return False
-    above = [
-        mount
-        for mount in mounts(node.command(deadline, "cat", "/proc/mounts"))
-        if f"{path.rstrip('/')}/".startswith(f"{mount.target.rstrip('/')}/")
-    ]
-    # of two mounts at one place the later hides the earlier
-    kind = max(reversed(above), key=lambda mount: len(mount.target)).type if above else ""
+    mount = mount_of(path, mounts(node.command(deadline, "cat", "/proc/mounts")))
+    kind = mount.type if mount else ""
     return kind not in _ELSEWHERE and not kind.startswith("fuse")

@@ -49,7 +49,7 @@ def cards(node: Node, sid: str, deadline: Deadline | None = None) -> dict[str, b
     """Return whether each of the guest's network cards is up, by the name of its end on the node."""
     kind, number = GuestId.of(sid)
     own = re.compile(rf"{'tap' if kind == 'vm' else 'veth'}{number}i\d+")
-    return {name: up for name, up in _links(node, deadline).items() if own.fullmatch(name)}
+    return {link["name"]: "UP" in _flags(link) for link in _read(node, deadline) if own.fullmatch(link["name"])}
 
 
 def links(node: Node, deadline: Deadline | None = None) -> dict[str, bool]:
@@ -74,10 +74,6 @@ def _connected(cards: list[re.Match[str]]) -> dict[str, bool]:
         link["master"] for link in cards if "LOWER_UP" in _flags(link) and not _GUESTS_END.fullmatch(link["name"])
     }
     return {link["name"]: link["name"] in with_uplink for link in cards}
-
-
-def _links(node: Node, deadline: Deadline | None) -> dict[str, bool]:
-    return {link["name"]: "UP" in _flags(link) for link in _read(node, deadline)}
 
 
 def _read(node: Node, deadline: Deadline | None) -> list[re.Match[str]]:

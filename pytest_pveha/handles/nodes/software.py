@@ -1,4 +1,5 @@
 """What an update of a node changes: packages, kernel, firmware, watchdog driver, names of NICs, new errors.
+And which programs a node lacks.
 
 The paths are those of the kernel's DMI and watchdog classes (Documentation/ABI/testing/sysfs-class-watchdog).
 """
@@ -7,6 +8,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Collection
 from contextlib import suppress
 from typing import Any, Final
 
@@ -17,8 +19,9 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes.logs import kinds_of_lines
 from pytest_pveha.handles.nodes.watchdog import IDENTITY
 from pytest_pveha.handles.shell import ShellLine, quote
-from pytest_pveha.handles.shell_reading import Reading, printed, whatever_printed
+from pytest_pveha.handles.shell_reading import Reading, printed, succeeds, whatever_printed
 from pytest_pveha.handles.wire import redaction
+from pytest_pveha.terms.packages import Program
 from pytest_pveha.terms.versions import version_numbers
 from pytest_pveha.terms.watched_packages import ALL_LINKS, NIC_NAME, NICS, PACKAGES
 
@@ -130,3 +133,10 @@ def _is_nic(link: JsonObject) -> bool:
 def _packages(listing: str) -> dict[str, str]:
     rows = [line.split(" ") for line in listing.splitlines()]
     return {row[0]: row[1] for row in rows if len(row) == 2 and row[1]}
+
+
+def missing_programs(node: Node, programs: Collection[Program], deadline: Deadline | None = None) -> list[Program]:
+    """Return those of the programs that the node lacks. That takes one request. Raises SiteError."""
+    readings = {name: succeeds("command", "-v", name) for program in programs for name in program.names}
+    answers = node.ask_all(deadline, *readings.values())
+    return [program for program in programs if not any(answers.of(readings[name]) for name in program.names)]

@@ -20,6 +20,7 @@ from pytest_pveha.handles.shell import all_of, into, one_of, piped, quote
 from pytest_pveha.handles.shell_reading import Reading, good, printed, whatever_printed
 from pytest_pveha.handles.storage import nvme
 from pytest_pveha.handles.wire.ssh import CommandResult
+from pytest_pveha.inventory.values import joined
 
 Server = tuple[str, int]
 """An address and a TCP port."""
@@ -74,7 +75,7 @@ class Path:
     @property
     def port(self) -> str:
         """The array's end: a portal or a WWPN. Empty for other transports, such as SAS."""
-        return portal_name(self.session.portal) if self.session else self.target_port
+        return joined(*self.session.portal) if self.session else self.target_port
 
     @property
     def source(self) -> str:
@@ -156,11 +157,6 @@ class San:
     def of_group(self, group: str) -> tuple[Lun, ...]:
         """Return the LUNs of that volume group."""
         return tuple(dict.fromkeys(one.lun for one in self.volumes if one.group == group and one.lun))
-
-
-def portal_name(portal: Server) -> str:
-    address, port = portal
-    return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
 
 
 def read(node: Node, deadline: Deadline | None = None, *, lvm: bool = False, for_checks: bool = False) -> San:

@@ -14,8 +14,9 @@ from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.guests.guest_devices import Drive
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage import multipath, storages
-from pytest_pveha.handles.storage.multipath import Lun, Path, San, Server, portal_name
+from pytest_pveha.handles.storage.multipath import Lun, Path, San, Server
 from pytest_pveha.handles.storage.storages import ISCSI, LVM, NFS, NVME, SERVED, Defined, Mount
+from pytest_pveha.inventory.values import joined
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,7 +155,7 @@ def served(site: Site, name: str, deadline: Callable[[], Deadline], *, machine: 
     drives = []
     for sid, node, drive in _drives(site, deadline):
         path = defined[drive.storage].path if drive.storage in defined else drive.volume
-        if drive.storage in hung_storages or (node, _mount_of(path, mounted.get(node, ()))) in hung_mounts:
+        if drive.storage in hung_storages or (node, storages.mount_of(path, mounted.get(node, ()))) in hung_mounts:
             drives.append((sid, node, drive))
 
     return Served(
@@ -269,13 +270,9 @@ def _nfs_servers(storage: Defined, mounted: Mapping[str, list[Mount]]) -> set[Se
 
 def _in_qemu(defined: Mapping[str, Defined], portals: set[Server]) -> dict[str, Server]:
     """Return the storages that QEMU reaches over one of these portals."""
-    names = {portal_name(portal): portal for portal in portals}
+    names = {joined(*portal): portal for portal in portals}
     names |= {address: (address, port) for address, port in portals if port == SERVED[ISCSI]}
     return {one.name: names[one.server] for one in defined.values() if one.in_qemu and one.server in names}
-
-
-def _on_sans(defined: Mapping[str, Defined]) -> Iterator[Defined]:
-    return (storage for storage in defined.values() if storage.may_be_on_san)
 
 
 def _portals(storage: Defined, sans: Mapping[str, San], luns: Mapping[str, tuple[Lun, ...]]) -> set[Server]:
@@ -322,17 +319,10 @@ def _on_luns(defined: Mapping[str, Defined], sans: Mapping[str, San], lost: list
     for storage in defined.values():
         if any(lun in luns_of(storage, sans[node]) for node, lun in lost):
             names.add(storage.name)
-    for storage in _on_sans(defined):
         has_known_luns = any(luns_of(storage, san) for san in sans.values())
-        if lost and storage.type == LVM and not has_known_luns:
+        if lost and storage.may_be_on_san and storage.type == LVM and not has_known_luns:
             names.add(storage.name)
     return names
-
-
-def _mount_of(path: str, table: Iterable[Mount]) -> Mount | None:
-    """Return the mount that has this path. Of two at the same place, the later one hides the other."""
-    above = [mount for mount in table if path and f"{path}/".startswith(f"{mount.target.rstrip('/')}/")]
-    return max(reversed(above), key=lambda mount: len(mount.target), default=None)
 
 
 def _drives(site: Site, deadline: Callable[[], Deadline]) -> list[tuple[str, str, Drive]]:

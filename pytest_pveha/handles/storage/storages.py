@@ -354,3 +354,9 @@ def _found(row: JsonObject) -> StorageOnNode:
 
 def _content(row: JsonObject) -> frozenset[str]:
     return frozenset(_GENERIC.get(name, name) for name in row.word("content", "").split(",")) - {""}
+
+
+def mount_of(path: str, table: Iterable[Mount]) -> Mount | None:
+    """Return the mount that has this path. Of two at the same place, the later one hides the other."""
+    above = [mount for mount in table if path and f"{path}/".startswith(f"{mount.target.rstrip('/')}/")]
+    return max(reversed(above), key=lambda mount: len(mount.target), default=None)

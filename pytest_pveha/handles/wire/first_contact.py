@@ -19,7 +19,7 @@ from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.name_lookup import ways
 from pytest_pveha.handles.wire.ssh import SshTarget, shown_host_key, tunnel
 from pytest_pveha.handles.wire.tcp import Address, Hold, reason
-from pytest_pveha.handles.wire.tls import Trust
+from pytest_pveha.handles.wire.tls import Trust, trusting_anybody, with_colons
 
 _ASKING = bytes.fromhex("0600ff07 00 00000000 00000000 09 2018c8 81 00 38 8e 04 b5")
 """Get Channel Authentication Capabilities, which needs no session (IPMI 2.0, §22.13 and §13.6)."""
@@ -31,10 +31,7 @@ def certificate(host: str, port: int, clock: Clock, deadline: Deadline) -> str:
     Raises:
         Unreachable: there is no TLS server.
     """
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE  # the certificate is only shown to the user
-    return _fingerprint(host, port, context, clock, deadline)
+    return _fingerprint(host, port, trusting_anybody(), clock, deadline)  # the certificate is only shown to the user
 
 
 def verified_certificate(host: str, port: int, ca_file: Path, clock: Clock, deadline: Deadline) -> str:
@@ -51,8 +48,7 @@ def _fingerprint(host: str, port: int, context: ssl.SSLContext, clock: Clock, de
             tls.do_handshake()
             return hashlib.sha256(tls.getpeercert(binary_form=True) or b"").hexdigest()
 
-    digits = _identify("tls", "show the certificate", host, port, clock, deadline, shown)
-    return ":".join(digits[i : i + 2] for i in range(0, len(digits), 2)).upper()
+    return with_colons(_identify("tls", "show the certificate", host, port, clock, deadline, shown))
 
 
 def host_key(host: str, port: int, clock: Clock, deadline: Deadline, login: SshTarget | None = None) -> str:

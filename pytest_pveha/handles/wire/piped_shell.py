@@ -111,7 +111,7 @@ class OwnSsh:
                     "-o",
                     "ControlPersist=no",
                     "-o",
-                    f"BatchMode={_yes(not self._asks)}",
+                    "BatchMode=no" if self._asks else "BatchMode=yes",
                 ]
                 words = [*shared, *master, "--", self._target, quote(*self._root, "sh")]
                 self._logins.append(_opened(self.who, words, self._clock, TYPING if self._asks else OPENING, _true))
@@ -275,10 +275,6 @@ class PipedShell(Ssh):
 
 def _true(deadline: Deadline) -> str:
     return quote(*killed_after(deadline), "true")
-
-
-def _yes(value: bool) -> str:
-    return "yes" if value else "no"
 
 
 def _opened(who: str, words: Sequence[str], clock: Clock, seconds: float, first: Callable[[Deadline], str]) -> _Session:

@@ -67,8 +67,8 @@ class Trust:
         shown = hashlib.sha256(certificate or b"").hexdigest()
         if shown not in self.fingerprints:
             raise UnknownCertificate(
-                f"certificate of {who} is not the one in the inventory: it shows SHA-256 {_colons(shown)}, the "
-                f"inventory has {' or '.join(_colons(pin) for pin in self.fingerprints)}. Nothing was sent to it. "
+                f"certificate of {who} is not the one in the inventory: it shows SHA-256 {with_colons(shown)}, the "
+                f"inventory has {' or '.join(with_colons(pin) for pin in self.fingerprints)}. Nothing was sent to it. "
                 f"If the certificate was renewed, compare with {self.shown_by}, then change the inventory."
             )
 
@@ -130,8 +130,17 @@ def _plain(fingerprint: str) -> str:
     return digits
 
 
-def _colons(digits: str) -> str:
+def with_colons(digits: str) -> str:
+    """Return a fingerprint as ``pvenode cert info`` prints it."""
     return ":".join(digits[i : i + 2] for i in range(0, len(digits), 2)).upper()
 
 
 __all__ = ["Trust", "open_tls"]
+
+
+def trusting_anybody() -> ssl.SSLContext:
+    """Return a client context that accepts any certificate. Never send a secret over its connections."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    return context

@@ -8,15 +8,17 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from functools import cached_property
-from typing import Protocol, Self
+from typing import Protocol, Self, TypeVar
 
 from pytest_pveha.clock import SECOND, Clock
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.handles.wire import transcript_file
 from pytest_pveha.handles.wire.transcript_secrets import has_private_reply, safe_line, safe_reply
+
+T = TypeVar("T")
 
 _LONGEST_REPLY = 64_000
 """Characters of a reply in the full transcript."""
@@ -132,34 +134,29 @@ class Call:
 
 
 @contextmanager
-def only_reads() -> Iterator[None]:
+def _setting(variable: ContextVar[T], value: T) -> Iterator[None]:
+    token = variable.set(value)
+    try:
+        yield
+    finally:
+        variable.reset(token)
+
+
+def only_reads() -> AbstractContextManager[None]:
     """Log this thread's calls as reads, although they are sent as changes are: once, and never from a cache."""
-    token = _only_reads.set(True)
-    try:
-        yield
-    finally:
-        _only_reads.reset(token)
+    return _setting(_only_reads, True)
 
 
-@contextmanager
-def named(request: str) -> Iterator[None]:
+def named(request: str) -> AbstractContextManager[None]:
     """Log this thread's calls as that request. The name of an outer block wins."""
-    token = _name.set(_name.get() or request)
-    try:
-        yield
-    finally:
-        _name.reset(token)
+    return _setting(_name, _name.get() or request)
 
 
 @contextmanager
 def private(request: str) -> Iterator[None]:
     """Log this thread's calls as that request, and without their replies."""
-    token = _is_private.set(True)
-    try:
-        with named(request):
-            yield
-    finally:
-        _is_private.reset(token)
+    with _setting(_is_private, True), named(request):
+        yield
 
 
 def without_arguments(words: Sequence[str]) -> str:

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 from pytest_pveha.clock import Clock, Deadline
 from pytest_pveha.errors import ProtocolError, TimedOut
 from pytest_pveha.handles.wire.tcp import Address, Hold
+from pytest_pveha.handles.wire.tls import trusting_anybody
 from pytest_pveha.handles.wire.transport import transport_of
 
 LARGEST_PAGE = 256 * 1024
@@ -61,7 +62,7 @@ def get_page(url: str, clock: Clock, deadline: Deadline, *, with_body: bool = Tr
         ):
             connection.sock = address.connect(hold)
             if parts.scheme == "https":
-                connection.sock = tls = address.transport.secure(connection.sock, _anybody(), host)
+                connection.sock = tls = address.transport.secure(connection.sock, trusting_anybody(), host)
                 hold.take(tls)
                 tls.do_handshake()
                 certificate = tls.getpeercert(binary_form=True) or b""
@@ -77,10 +78,3 @@ def get_page(url: str, clock: Clock, deadline: Deadline, *, with_body: bool = Tr
         raise ProtocolError(f"{address.host}:{address.port} speaks no {parts.scheme}: {cause}") from None
     finally:
         hold.let_go()
-
-
-def _anybody() -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
-    return context

@@ -14,7 +14,7 @@ from pytest_pveha.faults.prerequisites import RESCUERS, Device, Prerequisites, S
 from pytest_pveha.handles.bmc import NodeCommands
 from pytest_pveha.handles.fence_path import STDIN, FencePath
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.nodes.installed import missing_programs
+from pytest_pveha.handles.nodes.software import missing_programs
 from pytest_pveha.handles.site import Site
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.packages import IPMITOOL, PROGRAMS, Program, program_named

@@ -9,8 +9,7 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.guests.application import Client
-from pytest_pveha.handles.guests.clustered_service import ClusteredService
-from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.guests.guest import ClusteredService, Guest
 from pytest_pveha.readiness.check import REGISTERED
 from tests.support.fake_site import fake_observer
 

@@ -9,7 +9,7 @@ import pytest
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.handles.connect import probed
-from pytest_pveha.handles.guests.clustered_service import ClusteredService
+from pytest_pveha.handles.guests.guest import ClusteredService
 from pytest_pveha.inventory.workload import Probe
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.scenario import watch as watching
