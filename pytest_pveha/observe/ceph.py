@@ -14,7 +14,7 @@ from pytest_pveha.handles.ceph.status import CephStatus, serves
 from pytest_pveha.observe import progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.ceph_facts import ceph_map
-from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node, read_osd_map
 from pytest_pveha.observe.ceph_facts.ceph_prediction import Prediction
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
@@ -48,7 +48,7 @@ def _status(observer: Observer) -> CephStatus:
 
 def _osd_map(observer: Observer) -> OsdMap:
     observer.look()
-    return ask_any_node(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)))
+    return read_osd_map(observer)
 
 
 @expectation(

@@ -113,20 +113,12 @@ def of_handles(make_condition: Callable[P, Condition]) -> Callable[P, Condition]
 
 def _placeholders(template: str) -> list[str]:
     """Return the names of the fields in a format string."""
-    names = []
-    for _literal, name, _format, _conversion in Formatter().parse(template):
-        if name:
-            names.append(name)
-    return names
+    return [name for _literal, name, _format, _conversion in Formatter().parse(template) if name]
 
 
 def _finding_fields(placeholders: Iterable[str], arguments: Mapping[str, object]) -> dict[str, object]:
     """Return the arguments that the placeholders name. Add ``subject``: the first value, if that is a single name."""
-    fields = {}
-    for name in placeholders:
-        if name in arguments:
-            fields[name] = _field_value(arguments[name])
-
+    fields = {name: _field_value(arguments[name]) for name in placeholders if name in arguments}
     subject = next(iter(fields.values()), "")
     if isinstance(subject, list) and len(subject) == 1:
         subject = subject[0]
@@ -232,10 +224,7 @@ def _longest_limit(conditions: Iterable[Condition]) -> Limit | None:
         limits.append(condition.limit)
 
     def longest(observer: Observer) -> float:
-        seconds = []
-        for limit in limits:
-            seconds.append(limit(observer) if callable(limit) else limit)
-        return max(seconds, default=0.0)
+        return max((limit(observer) if callable(limit) else limit for limit in limits), default=0.0)
 
     return longest
 

@@ -60,15 +60,9 @@ def answers(guest: Guest) -> Condition:
 def started_again(guest: Guest, on: Node) -> Condition:
     """HA has started the guest again on that node: its process is younger than the incident."""
 
-    def ask(observer: Observer) -> Answer:
-        placed = runs_on(guest, on).ask(observer)
-        if placed.verdict != "yes":
-            return placed
-        return _compare_process_age(observer, guest, on, younger=True)
-
     return Condition(
         f"{guest.sid} is started again on {on.name}",
-        ask,
+        lambda observer: _compare_process_age(observer, guest, on, younger=True),
         limit=limits.HA_ACTS,
         progress=progress.migrations,
         guests=[guest],
@@ -83,17 +77,18 @@ def started_again(guest: Guest, on: Node) -> Condition:
 def untouched(guest: Guest, on: Node) -> Condition:
     """HA has left the guest alone: it runs on that node, and its process is older than the incident."""
 
-    def ask(observer: Observer) -> Answer:
-        placed = runs_on(guest, on).ask(observer)
-        if placed.verdict != "yes":
-            return placed
-        return _compare_process_age(observer, guest, on, younger=False)
-
-    return Condition(f"HA leaves {guest.sid} alone on {on.name}", ask, limit=limits.ASKING)
+    return Condition(
+        f"HA leaves {guest.sid} alone on {on.name}",
+        lambda observer: _compare_process_age(observer, guest, on, younger=False),
+        limit=limits.ASKING,
+    )
 
 
 def _compare_process_age(observer: Observer, guest: Guest, node: Node, *, younger: bool) -> Answer:
-    """Say yes if the guest's process is younger than the incident; with ``younger=False``, if it is older."""
+    """Say yes if the guest runs there, and its process is younger than the incident; without ``younger``, older."""
+    placed = runs_on(guest, node).ask(observer)
+    if placed.verdict != "yes":
+        return placed
     processes = observer.processes(node)
     age = processes.ages.get(guest.sid)
     if age is None:

@@ -294,7 +294,6 @@ def started(guests: Guests, on: Nodes) -> Condition:
     @with_manager
     def ask(observer: Observer, manager: Manager) -> Answer:
         node_by_guest = {}
-        guests_by_node: dict[str, set[str]] = {}
         for sid in observer.awaited(guests).sids:
             service = manager.services.get(sid)
             if service is None:
@@ -302,11 +301,10 @@ def started(guests: Guests, on: Nodes) -> Condition:
             if service.state != "started" or service.node not in on:
                 return no(f"{sid} is {service.state} on {service.node}")
             node_by_guest[sid] = service.node
-            guests_by_node.setdefault(service.node, set()).add(sid)
 
-        for name, expected in sorted(guests_by_node.items()):
+        for name in sorted(set(node_by_guest.values())):
             running = observer.processes(on[name]).ages
-            missing = sorted(expected.difference(running))
+            missing = sorted(sid for sid, node in node_by_guest.items() if node == name and sid not in running)
             if missing:
                 task_errors = refusals.of(observer, on[name], missing)
                 return no(f"no process of {', '.join(missing)} on {name}{task_errors}")
@@ -380,10 +378,8 @@ def _quorum_problem(site: Site, node: Node, excused: frozenset[str]) -> str | No
     if membership is None:
         return _vote_problem(site, node, excused)
 
-    missing = []
-    for name in sorted({*site.nodes.names, *membership.online}):
-        if not membership.online.get(name) and name not in excused:
-            missing.append(name)
+    members = {*site.nodes.names, *membership.online} - excused
+    missing = sorted(name for name in members if not membership.online.get(name))
     if membership.quorate and not missing:
         return None
     return f"quorate {membership.quorate}, missing {', '.join(missing) or 'nobody'}"
@@ -410,14 +406,9 @@ def _ha_states_note(observer: Observer, sids: list[str]) -> str:
     manager = observer.look().manager
     if manager is None:
         return ""
-    states = []
-    for sid in sids:
-        service = manager.services.get(sid)
-        if service is not None:
-            states.append(f"{service.state} on {service.node}")
-    if not states:
-        return ""
-    return f" (HA: {', '.join(dict.fromkeys(states))})"
+    services = [manager.services[sid] for sid in sids if sid in manager.services]
+    states = dict.fromkeys(f"{service.state} on {service.node}" for service in services)
+    return f" (HA: {', '.join(states)})" if states else ""
 
 
 def _stopped_by_others(observer: Observer, sid: str) -> bool:

@@ -17,7 +17,7 @@ from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node, Processes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.journal import Write
-from pytest_pveha.logbook.kinds import Note, OfferLine, Seen
+from pytest_pveha.logbook.kinds import ExpectLine, Note, OfferLine, Seen
 from pytest_pveha.observe.answer import Answer, cant_tell, not_there
 from pytest_pveha.observe.ceph_facts.ceph_memory import CephMemory
 from pytest_pveha.observe.fault_times import FaultTimes
@@ -384,6 +384,10 @@ class Observer:
             self.write
         )
 
+    def last_boot_ids(self) -> dict[str, str | None]:
+        """Return the nodes' boot ids as they were seen last. Every snapshot reads them."""
+        return {name: self.last(f"boot_id/{name}") for name in self.site.nodes.names}
+
     def last(self, what: str) -> str | None:
         """Return the last value noted for that, or None."""
         seen = self._last.get(what)
@@ -425,3 +429,8 @@ class Observer:
 
 def _word(value: bool) -> str:
     return "yes" if value else "no"
+
+
+def note_unobserved(observer: Observer, what: str, why: str) -> None:
+    """Write that this wasn't observed, and why. The report lists it as not proven, and it decides nothing."""
+    ExpectLine.not_there(what, f"not observed: {why}").write_to(observer.write)

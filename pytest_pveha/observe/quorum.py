@@ -153,7 +153,7 @@ def one_side(one: Nodes, other: Nodes) -> Condition:
     """All nodes of one side are quorate, and none of the other side."""
 
     def ask(observer: Observer) -> Answer:
-        first, second = _quorate(observer, one), _quorate(observer, other)  # each: node → whether it is quorate
+        first, second = _quorate(one), _quorate(other)  # each: node → whether it is quorate
         parts = []
         for side in (first, second):
             quorate = sorted(name for name in side if side[name])
@@ -172,7 +172,7 @@ def one_side(one: Nodes, other: Nodes) -> Condition:
     )
 
 
-def _quorate(observer: Observer, nodes: Nodes) -> dict[str, bool]:
+def _quorate(nodes: Nodes) -> dict[str, bool]:
     return {node.name: corosync.quorum(node).quorate for node in nodes}
 
 
@@ -185,7 +185,7 @@ def loser_refuses_writes(one: Nodes, other: Nodes) -> Condition:
     """The side without quorum refuses writes. The condition finds out which side that is."""
 
     def ask(observer: Observer) -> Answer:
-        side = next((side for side in (one, other) if not any(_quorate(observer, side).values())), None)
+        side = next((side for side in (one, other) if not any(_quorate(side).values())), None)
         if side is None:
             return no(f"{_names(one)} and {_names(other)} are both quorate")
         return refuses_writes(side).ask(observer)
@@ -212,7 +212,7 @@ def loser_reset(one: Nodes, other: Nodes) -> Condition:
             view = observer.look()
             if view.manager is None:
                 return view.unseen()
-            side = next((side for side in (one, other) if not any(_quorate(observer, side).values())), None)
+            side = next((side for side in (one, other) if not any(_quorate(side).values())), None)
             if side is None:
                 return no(f"{_names(one)} and {_names(other)} are both quorate")
             guarding = {name for name, lrm in view.manager.lrms.items() if lrm.guarded}

@@ -68,7 +68,7 @@ class RepeatedChecks:
             self._ask_for_baseline(gate)
         else:
             self._read_baseline(recorded)
-        self._boots = self._boot_ids()
+        self._boots = observer.last_boot_ids()
         """Each node's boot id, by which we notice that it has booted during a test."""
         self._failed: dict[Check, list[Finding]] = {}
         """The checks that have new findings since an earlier test, with these findings."""
@@ -119,7 +119,7 @@ class RepeatedChecks:
         nodes asks only those that have booted since the last call.
         """
         site = self._observer.site
-        old_boots, self._boots = self._boots, self._boot_ids()
+        old_boots, self._boots = self._boots, self._observer.last_boot_ids()
         booted = Nodes(node for node in site.nodes if old_boots[node.name] != self._boots[node.name])
         questions = {check: _question(check, booted) for check in self._checks if booted or not check.ask_nodes}
         findings_by_check = self._ask_until_settled(questions)
@@ -220,10 +220,6 @@ class RepeatedChecks:
                 continue
             new.append(replace(finding, level="fail", verdict="rejected") if finding.level == "unsafe" else finding)
         return self._levels.of(new)  # the site may have lowered one that has just become "fail"
-
-    def _boot_ids(self) -> dict[str, str | None]:
-        """Return the nodes' boot ids as they were seen last. Every snapshot reads them."""
-        return {name: self._observer.last(f"boot_id/{name}") for name in self._observer.site.nodes.names}
 
 
 def _repeatable(site: Site) -> list[Check]:

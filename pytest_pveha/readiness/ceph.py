@@ -14,13 +14,12 @@ from ipaddress import ip_address, ip_network
 from itertools import chain, combinations
 from typing import NamedTuple
 
-from pytest_pveha.handles.ceph import shell
-from pytest_pveha.handles.ceph.maps import Osd, OsdMap, Pool
+from pytest_pveha.handles.ceph.maps import Osd, Pool
 from pytest_pveha.handles.ceph.status import CephStatus
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
 from pytest_pveha.observe.ceph_facts import ceph_map
-from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
+from pytest_pveha.observe.ceph_facts.ceph_map import read_osd_map
 from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, Prediction, without
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check, check
@@ -199,7 +198,7 @@ def _flags(observer: Observer) -> Answer:
 )
 def _copies(observer: Observer) -> Answer:
     """If a pool accepts writes without redundancy, the next failure loses acknowledged data. No test may cause that."""
-    pools = _osd_map(observer).pools
+    pools = read_osd_map(observer).pools
     if not pools:
         return cant_tell("Ceph lists no pool")
     bad = [_risk_in_words(pool) for pool in pools.values() if pool.min_size <= pool.needed]
@@ -522,7 +521,7 @@ def networks(inventory: InventoryFile) -> Check:
 
 def _networks_apart(observer: Observer, inventory: InventoryFile) -> Answer:
     """Compare the OSDs' addresses with each other and with the inventory, and then the switches that it declares."""
-    osds = [osd for osd in _osd_map(observer).osds.values() if osd.public and osd.back]
+    osds = [osd for osd in read_osd_map(observer).osds.values() if osd.public and osd.back]
     if not osds:
         return cant_tell("Ceph lists no addresses of OSDs")
     findings = _address_findings(osds, inventory)
@@ -574,10 +573,6 @@ def _shared_switches(switches: Mapping[str, set[str]]) -> list[str]:
 
 
 _APART = ("ceph_public", "ceph_cluster", "guest")
-
-
-def _osd_map(observer: Observer) -> OsdMap:
-    return ask_any_node(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)))
 
 
 # Copies of the first release's suites import these names.

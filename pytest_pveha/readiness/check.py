@@ -12,7 +12,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.kinds import GateCheck
 from pytest_pveha.observe.answer import Answer, not_there
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.terms.finding import CODES, Code, Finding, Level, literal
+from pytest_pveha.terms.finding import CODES, Code, Finding, Level, define, literal
 
 P = ParamSpec("P")
 
@@ -21,6 +21,22 @@ AskNodes = Callable[[Observer, Nodes], Answer]
 
 AFTER_BOOT = 60.0
 """Seconds in which a check of nodes must pass again after a test in which they booted."""
+
+
+# findings of several checks about what they couldn't look at
+NO_RIGHT = define(
+    "token-lacks-right",
+    "our API token may not see {what}, so {subject} couldn't be checked",
+    "Grant the token {privilege}; `pveha check` lists the rights that it lacks",
+    "unknown",
+)
+UNDECLARED = define(
+    "not-in-inventory",
+    "the inventory doesn't say {what}, so a single point of failure may go unnoticed",
+    "Add {keys} to the inventory",
+    "warning",
+)
+
 
 PARTS: Mapping[str, Callable[[Site], bool]] = {
     **dict.fromkeys(("site", "nodes", "bonds", "homes", "storages"), lambda site: True),

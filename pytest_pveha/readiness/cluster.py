@@ -25,6 +25,7 @@ from pytest_pveha.readiness.check import check, check_of_nodes, needs_proxmox
 from pytest_pveha.readiness.responding import not_responding
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.repairs import command, with_repair
 from pytest_pveha.terms.tasks import MIGRATIONS, ChangeKind, PveTask, task_type
@@ -140,9 +141,8 @@ def _themselves(observer: Observer) -> Answer:
             wrong_machines.append(f"at the SSH address of {name} is a machine that calls itself {host_name[:60]}")
     if wrong_machines:  # the intended nodes didn't answer
         return cant_tell("; ".join(wrong_machines))
-    nodes_by_machine_id: dict[str, list[str]] = {}
-    for name, machine in nodes.each(lambda node: node.machine_id()).items():
-        nodes_by_machine_id.setdefault(machine, []).append(name)
+    machine_ids = nodes.each(lambda node: node.machine_id())
+    nodes_by_machine_id = grouped(machine_ids, lambda name: machine_ids[name])
     cloned = [CLONED(nodes=names) for names in nodes_by_machine_id.values() if len(names) > 1]
     return unless(cloned, yes("each has its own name and machine id"))
 

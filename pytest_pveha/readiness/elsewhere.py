@@ -11,9 +11,8 @@ from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.guest_needs import Needs
-from pytest_pveha.readiness.check import GUARDS, by_subject, check_of_nodes
+from pytest_pveha.readiness.check import GUARDS, NO_RIGHT, by_subject, check_of_nodes
 from pytest_pveha.readiness.placed import Places, allowed_nodes, wherever_allowed
-from pytest_pveha.readiness.unseen import NO_RIGHT
 from pytest_pveha.terms.finding import define
 
 LEFT_DATA = define(

@@ -15,8 +15,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, ye
 from pytest_pveha.observe.failover.model import GuestOutcome, LostParts
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
-from pytest_pveha.readiness.check import check
-from pytest_pveha.readiness.unseen import UNDECLARED
+from pytest_pveha.readiness.check import UNDECLARED, check
 from pytest_pveha.terms.finding import Finding, define, some
 
 PRODUCTION = ("corosync", "guest", "ceph_public", "ceph_cluster", "migration")

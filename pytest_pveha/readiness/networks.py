@@ -11,7 +11,6 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain
 
-from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.cluster import migration
 from pytest_pveha.handles.layout import Layout
 from pytest_pveha.handles.network import bonds, lldp, services
@@ -19,10 +18,9 @@ from pytest_pveha.handles.network.ring_cards import RingWiring, link_to, wiring
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, wrong, yes
-from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
+from pytest_pveha.observe.ceph_facts.ceph_map import read_osd_map
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import check
-from pytest_pveha.readiness.unseen import UNDECLARED
+from pytest_pveha.readiness.check import UNDECLARED, check
 from pytest_pveha.terms.finding import Code, Finding, define
 
 ADVISED_AGAINST = frozenset({"balance-rr", "balance-xor", "balance-tlb", "balance-alb"})
@@ -142,7 +140,7 @@ class _HeavyTraffic:
         self._storages = [storage for storage in site.storages.defined().values() if storage.content & HOLDS_GUESTS]
         self._ceph_addresses: set[str] = set()
         if site.has_ceph:
-            osd_map = ask_any_node(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK)))
+            osd_map = read_osd_map(observer)
             for osd in osd_map.osds.values():
                 self._ceph_addresses.update((osd.public, osd.back))
 

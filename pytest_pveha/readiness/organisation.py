@@ -14,8 +14,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.hardware import Network
 from pytest_pveha.observe.answer import Answer, cant_tell, no, wrong, yes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import Check
-from pytest_pveha.readiness.unseen import UNDECLARED
+from pytest_pveha.readiness.check import UNDECLARED, Check
 from pytest_pveha.terms.finding import define
 from pytest_pveha.terms.lists import listed
 

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Mapping
 
 from pytest_pveha.handles.cluster import next_id
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.answer import Answer, cant_tell, not_there, unless, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import check
+from pytest_pveha.readiness.check import check, needs_proxmox
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.identity import SINCE, keeps_identity, one_way
 from pytest_pveha.terms.versions import version_numbers
@@ -53,10 +53,9 @@ def warnings_of(versions: Mapping[str, str]) -> Iterator[Finding]:
     code="release-unknown",
     about="nodes",
 )
+@needs_proxmox
 def releases(observer: Observer) -> Answer:
     site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     versions = site.versions()
     refused = _refused_ids(site) if any(map(keeps_identity, versions.values())) else ()
     return unless([*warnings_of(versions), *refused], _versions_known(site, versions))
@@ -72,12 +71,11 @@ def releases(observer: Observer) -> Answer:
     blocks=True,
     after="migration",
 )
+@needs_proxmox
 def both_ways(observer: Observer) -> Answer:
     """HA still recovers such a guest, so the site doesn't fail. But a test could strand it on a newer node, or let an
     older one drop its identity."""
     site = observer.site
-    if not site.cluster.proxmox:
-        return not_there()
     versions, findings = site.versions(), []
     if len(set(versions.values())) > 1:
         rules = site.cluster.ha_rules()

@@ -25,9 +25,8 @@ from pytest_pveha.observe.failover.obstacles import missing_disks, ties
 from pytest_pveha.observe.observer import Observer, with_manager
 from pytest_pveha.observe.replication import worst_lag
 from pytest_pveha.observe.storages import PATIENT
-from pytest_pveha.readiness.check import by_subject, check, needs_proxmox
+from pytest_pveha.readiness.check import NO_RIGHT, by_subject, check, needs_proxmox
 from pytest_pveha.readiness.placed import Places, allowed_nodes, wherever_allowed
-from pytest_pveha.readiness.unseen import NO_RIGHT
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding, define

@@ -232,9 +232,7 @@ def _lacking_volumes(storage: Defined, sans: Mapping[str, San]) -> list[tuple[st
 
 def _differing_wwids(storage: Defined, sans: Mapping[str, San]) -> list[tuple[str, str]]:
     """Return the storage with each node's WWIDs in words, if two nodes that know all of theirs differ."""
-    wwids = {}
-    for node, san in sans.items():
-        wwids[node] = tuple(sorted(lun.wwid for lun in luns_of(storage, san)))
+    wwids = {node: tuple(sorted(lun.wwid for lun in luns_of(storage, san))) for node, san in sans.items()}
     if len({of_node for of_node in wwids.values() if all(of_node)}) <= 1:  # an unknown WWID is empty
         return []
     return [(storage.name, f"{node} has {', '.join(of_node) or 'none'}") for node, of_node in wwids.items()]

@@ -17,9 +17,8 @@ from pytest_pveha.observe.failover.mobility import forbidding_settings, idle_vol
 from pytest_pveha.observe.failover.obstacles import left_behind, ties
 from pytest_pveha.observe.observer import Observer, with_manager
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
-from pytest_pveha.readiness.check import by_subject, check
-from pytest_pveha.readiness.placed import Places, allowed_nodes, moved_guests
-from pytest_pveha.readiness.unseen import NO_RIGHT
+from pytest_pveha.readiness.check import NO_RIGHT, by_subject, check
+from pytest_pveha.readiness.placed import allowed_nodes, moved_guests
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -48,12 +47,8 @@ def way_home(observer: Observer, manager: Manager) -> Answer:
     scan_local_volumes). A cloud-init drive is made anew, and at home its old one is in the way: it keeps its name, and
     pvesm doesn't overwrite it (sync_offline_local_volumes; pve-storage 9.1.7, volume_import).
     """
-    return _way_home(observer, manager, observer.site.cluster.ha_rules().candidates())
-
-
-def _way_home(observer: Observer, manager: Manager, may: Places) -> Answer:
-    """Find the volumes that would keep an HA guest from migrating home, and other hindrances to migrations."""
     site = observer.site
+    may = site.cluster.ha_rules().candidates()
     defined = site.storages.defined()
     replicated = {str(job.vmid) for job in site.replication.jobs().values()}
     homes = {}

@@ -11,11 +11,10 @@ from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.audits import Scene
 from pytest_pveha.observe.condition import Condition, wait_until
-from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.observer import Observer, note_unobserved
 from pytest_pveha.observe.site_facts.guest_systems import guest_systems
 from pytest_pveha.observe.state import same_guest
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.observe.unobserved import note_unobserved
 from pytest_pveha.readiness.again import EVERY, RepeatedChecks
 from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.scenario.returned_nodes import SameNodes

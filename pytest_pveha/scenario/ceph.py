@@ -8,18 +8,16 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.daemon import OsdDaemon
-from pytest_pveha.handles.ceph.maps import OsdMap
 from pytest_pveha.handles.node import Node
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.judge import Measure, estimated_rebuild_time, rebuild_time
 from pytest_pveha.observe import ceph
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.ceph_facts import ceph_map
-from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node, read_osd_map
 from pytest_pveha.observe.ceph_facts.ceph_prediction import (
     ASSUMED_RATE,
     NO_HOST,
-    CephMap,
     HostRebuild,
     Prediction,
     host_rebuild,
@@ -43,15 +41,10 @@ SLACK = 120.0
 """Seconds that mons may take beyond their interval to mark an OSD out: they look every few seconds."""
 
 
-def read_osd_map(observer: Observer) -> OsdMap:
-    return ask_any_node(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)))
-
-
 def osds_on(observer: Observer, node: Node) -> tuple[OsdDaemon, ...]:
     """The OSDs that stand on that node, up and in."""
-    deadline = observer.site.clock.deadline
     osd_states = read_osd_map(observer).osds
-    places = ask_any_node(observer, lambda asked: shell.places(asked, deadline(ASK)))
+    places = ask_any_node(observer, lambda asked: shell.places(asked, observer.site.clock.deadline(ASK)))
     return tuple(
         OsdDaemon(osd, node.name, osd_states[osd].up_from)
         for osd, place in sorted(places.items())
@@ -175,20 +168,15 @@ def outlook(observer: Observer, *nodes: Node, osds: tuple[OsdDaemon, ...] = (), 
         SiteError: Ceph does not tell its maps.
     """
     maps = ceph_map.read(observer)
-    deadline = observer.site.clock.deadline
-    lost = _lost(maps, nodes) | {osd.id for osd in osds}
-    mons = ask_any_node(observer, lambda node: shell.mons(node, deadline(ASK)))
     names = {node.name for node in nodes}
+    lost = maps.osds_of("host", *names) | {osd.id for osd in osds}
+    mons = ask_any_node(observer, lambda node: shell.mons(node, observer.site.clock.deadline(ASK)))
     return Outlook(
         told=without(maps, lost, noout=noout),
         down_out=_down_out(observer),
         mons=tuple(name for name in mons.quorum if name not in names),
         host=host_rebuild(maps),
     )
-
-
-def _lost(maps: CephMap, nodes: tuple[Node, ...]) -> frozenset[int]:
-    return maps.osds_of("host", *(node.name for node in nodes))
 
 
 def _down_out(observer: Observer) -> float:

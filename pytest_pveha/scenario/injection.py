@@ -279,12 +279,9 @@ class Injection:
 
     def _mark_bmc_logs(self, pending: _PendingFault) -> BmcLogs:
         """Remember the BMC logs of the victims that a watchdog may reset, so that new entries can be recorded."""
-        nodes = []
         is_short_cut = bool(pending.fault.reach.act.undone_by)  # it ends before any watchdog expires
-        if pending.fault.may_reset and not is_short_cut:
-            for victim in pending.request.victims:
-                nodes.append(self._observer.site.nodes[victim])
-        return BmcLogs(self._observer, nodes)
+        victims = pending.request.victims if pending.fault.may_reset and not is_short_cut else ()
+        return BmcLogs(self._observer, [self._observer.site.nodes[victim] for victim in victims])
 
     @contextmanager
     def _watching(self, pending: _PendingFault, ring: corosync.Ring) -> Iterator[bool]:
@@ -363,10 +360,8 @@ class Injection:
         lost_nodes: frozenset[str] = frozenset()
         for reach in active_faults:
             lost_nodes |= reach.nodes
-        armed_nodes = []
-        for node, lrm in observer.site.cluster.manager().lrms.items():
-            if lrm.guarded and node not in lost_nodes:
-                armed_nodes.append(node)
+        lrms = observer.site.cluster.manager().lrms
+        armed_nodes = [node for node, lrm in lrms.items() if lrm.guarded and node not in lost_nodes]
 
         with self._session.injected(
             fault, name, at_most=TRIAL_LIMIT, grace=TRIAL_GRACE, trial=True, unattended=unattended

@@ -60,10 +60,7 @@ class TimeLimits:
         if condition.guests is None:
             raise UsageError(f'“{condition.name}” has no time limit of its own; add one, such as within="2 min"')
         # beyond the RTO, so that the report can say by how much it was missed; a fault is healed sooner
-        seconds = STALLED
-        for guest in condition.guests:
-            seconds = max(seconds, 2 * self._rto.of(guest))
-        return seconds
+        return max([STALLED, *(2 * self._rto.of(guest) for guest in condition.guests)])
 
     @contextmanager
     def broken(self, at_most: float) -> Iterator[None]:
@@ -80,9 +77,7 @@ class TimeLimits:
         """Remember which guests a failed test has left down, and reset the state for the next fault."""
         self._still_down = []
         if self._failed_condition:
-            for guest in self._observer.site.guests:
-                if guest.sid in self._down_since:
-                    self._still_down.append(guest)
+            self._still_down = [guest for guest in self._observer.site.guests if guest.sid in self._down_since]
         self._down_since = {}
         self._work = None
         self._failed_condition = ""

@@ -9,8 +9,7 @@ from typing import Final
 from pytest_pveha.errors import CantTell, NotMet, SiteError
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
 from pytest_pveha.observe.condition import Condition, ask, wait_until
-from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.unobserved import note_unobserved
+from pytest_pveha.observe.observer import Observer, note_unobserved
 from pytest_pveha.readiness.again import EVERY
 from pytest_pveha.terms.finding import define
 
@@ -60,7 +59,7 @@ class SameNodes:
 
     def __init__(self, observer: Observer) -> None:
         self._observer = observer
-        self._boots = self._boot_ids()
+        self._boots = observer.last_boot_ids()
         self._sizes: dict[str, NodeSize] = {}
         with suppress(SiteError):  # ``after_test`` lists those nodes as not proven
             self._sizes = read_sizes(observer)
@@ -70,7 +69,7 @@ class SameNodes:
 
         The present boot ids and sizes become the baseline for the next test.
         """
-        observer, old_boots, self._boots = self._observer, self._boots, self._boot_ids()
+        observer, old_boots, self._boots = self._observer, self._boots, self._observer.last_boot_ids()
         if not observer.site.cluster.proxmox:
             return yes("nothing is compared without Proxmox VE")
         booted = [name for name, boot_id in self._boots.items() if boot_id != old_boots[name]]
@@ -110,9 +109,6 @@ class SameNodes:
             with suppress(NotMet, CantTell):
                 wait_until(Condition(condition.name, again), REPORTS, self._observer, every=EVERY)
         return answers[-1]
-
-    def _boot_ids(self) -> dict[str, str | None]:
-        return {name: self._observer.last(f"boot_id/{name}") for name in self._observer.site.nodes.names}
 
 
 def read_sizes(observer: Observer) -> dict[str, NodeSize]:

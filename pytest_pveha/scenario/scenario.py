@@ -141,11 +141,7 @@ class Scenario:
         for reach in self._session.active_faults:
             taken_down.update(reach.nodes)
 
-        reachable = []
-        for node in self._site.nodes:
-            if node.name not in taken_down or responding(self._clock, node):
-                reachable.append(node)
-        return Nodes(reachable)
+        return Nodes(node for node in self._site.nodes if node.name not in taken_down or responding(self._clock, node))
 
     @property
     def ledger(self) -> CanaryWrites:
@@ -293,9 +289,7 @@ class Scenario:
 
         A finding without a subject gets the guest that the test has named with ``run.about``.
         """
-        findings = []
-        for finding in carried_by(error):
-            findings.append(replace(finding, subject=finding.subject or self._subject))
+        findings = [replace(finding, subject=finding.subject or self._subject) for finding in carried_by(error)]
         outcome = "not_met" if isinstance(error, NotMet) else "cant_tell"
         replace(line, outcome=outcome, saw=error.last_seen, findings=findings).write_to(self._observer.write)
 
@@ -539,10 +533,8 @@ class Scenario:
             return
 
         self._watch.failed_requests()  # reads the VMs' error counters while the VMs are still on their new nodes
-        to_examine = dict(moved)
-        for finding in self._moved_guest_findings:
-            if finding.counts:  # the guest has already been reported
-                to_examine.pop(finding.subject, None)
+        reported = {finding.subject for finding in self._moved_guest_findings if finding.counts}
+        to_examine = {sid: node for sid, node in moved.items() if sid not in reported}
         self._moved_guest_findings += self._baseline.elsewhere(to_examine)
 
     def _note_changes_by_others(self, survey: SiteSurvey) -> None:

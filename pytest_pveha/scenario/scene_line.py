@@ -18,9 +18,7 @@ from pytest_pveha.terms.placement import Placement
 
 def scene_line(site: Site, before: Snapshot, objectives: Objectives) -> SceneLine:
     """Return the journal line that describes the site and its objectives before a test's first fault."""
-    services = {}
-    for service in site.services:
-        services[service.subject] = SceneService(service.members, service.needs, service.rto)
+    services = {service.subject: SceneService(service.members, service.needs, service.rto) for service in site.services}
     return SceneLine(
         nodes=list(site.nodes.names),
         guests=_describe_guests(site, before, objectives),
@@ -35,12 +33,8 @@ def scene_line(site: Site, before: Snapshot, objectives: Objectives) -> SceneLin
 
 def _describe_guests(site: Site, before: Snapshot, objectives: Objectives) -> dict[str, SceneGuest]:
     """Describe every guest of the cluster, by id. Only the inventory's guests have objectives."""
-    rto = {}
-    write_stall = {}
-    for guest in site.guests:
-        rto[guest.sid] = objectives.rto.of(guest)
-        if site.has_ceph:
-            write_stall[guest.sid] = objectives.write_stall.of(guest)
+    rto = {guest.sid: objectives.rto.of(guest) for guest in site.guests}
+    write_stall = {guest.sid: objectives.write_stall.of(guest) for guest in site.guests if site.has_ceph}
 
     described = {}
     for sid, placement in sorted(before.guests.items()):

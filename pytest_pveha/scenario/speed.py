@@ -7,7 +7,7 @@ from typing import Final
 from pytest_pveha.errors import SiteError
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.audits import Scene
-from pytest_pveha.observe.unobserved import note_unobserved
+from pytest_pveha.observe.observer import note_unobserved
 from pytest_pveha.observe.watchers.cluster_tasks import work_under_way
 from pytest_pveha.scenario.objectives import Default
 from pytest_pveha.scenario.watch import Watch

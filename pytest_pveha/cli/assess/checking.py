@@ -17,9 +17,8 @@ from pytest_pveha.inventory.rooms import room_count
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.readiness import backups, ceph, migration, organisation, outage, quiet, storage, storage_paths
 from pytest_pveha.readiness.bmcs import bmcs_respond
-from pytest_pveha.readiness.check import PARTS, Check, CheckResult
+from pytest_pveha.readiness.check import NO_RIGHT, PARTS, UNDECLARED, Check, CheckResult
 from pytest_pveha.readiness.checks import checks_about
-from pytest_pveha.readiness.unseen import NO_RIGHT, UNDECLARED
 from pytest_pveha.terms.finding import Finding
 
 Need = Literal["ssh", "inventory", "bmc"]

@@ -17,6 +17,7 @@ from typing import TypeVar
 from pytest_pveha.clock import Instant
 from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.ceph import shell
+from pytest_pveha.handles.ceph.maps import OsdMap
 from pytest_pveha.handles.ceph.status import CephStatus
 from pytest_pveha.handles.ceph.status import whole as is_whole
 from pytest_pveha.handles.node import Node
@@ -60,6 +61,11 @@ def ask_any_node(observer: Observer, ask: Callable[[Node], T], but: Iterable[str
             memory.heard(node.name, answered=True)
             return answer
     raise SiteError(f"no node could say how Ceph is: {'; '.join(trouble)[:400]}")
+
+
+def read_osd_map(observer: Observer) -> OsdMap:
+    """Return the OSD map from the first node that answers."""
+    return ask_any_node(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)))
 
 
 def dated(observer: Observer, ask: Callable[[Node], T]) -> tuple[Instant, T]:

@@ -25,6 +25,7 @@ from pytest_pveha.observe.failover.scheduler import BASIC, STATIC, Load, Size
 from pytest_pveha.observe.site_facts.guest_needs import Needs
 from pytest_pveha.observe.site_facts.node_shares import NodeShares, node_shares
 from pytest_pveha.passes import in_parallel, once_per_pass
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.property_strings import options_of
 from pytest_pveha.terms.tasks import HARD_STOPS, MIGRATIONS, REMOVALS, START_ALL, STARTS
@@ -307,11 +308,8 @@ class ClusterState:
         jobs = self.optional(self.site.replication.jobs, "The replication jobs couldn't be read.")
         if jobs is None:
             return None
-        by_guest: dict[int, list[Job]] = {}
-        for job in jobs.values():
-            if not (job.disabled or job.removing):
-                by_guest.setdefault(job.vmid, []).append(job)
-        return by_guest
+        switched_on = [job for job in jobs.values() if not (job.disabled or job.removing)]
+        return grouped(switched_on, lambda job: job.vmid)
 
     def replicas(self, sid: str, node: str) -> list[Status] | None:
         """Return the state of the replication jobs of a guest on that node; None if that can't be read."""

@@ -13,11 +13,10 @@ from dataclasses import dataclass, field
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.cluster import configuration
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes.boot import NETWORK
-from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
+from pytest_pveha.observe.ceph_facts.ceph_map import read_osd_map
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.traces import read_requests, read_tasks
 from pytest_pveha.terms.changes import SLACK, Change, ChangeClues, who_did
@@ -92,7 +91,7 @@ def read(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, str]]:
             parts[RESOURCES] = {sid: _resource(row) for sid, row in resources.items()}
     if site.has_ceph:
         with suppress(SiteError):
-            osd_map = ask_any_node(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK)))
+            osd_map = read_osd_map(observer)
             parts[RATIOS] = {name: str(getattr(osd_map, name)) for name in ("nearfull", "backfillfull", "full")}
             for pool in osd_map.pools.values():
                 values = {"size": pool.size, "min_size": pool.min_size, CRUSH_RULE: pool.rule}

@@ -6,10 +6,9 @@ from collections.abc import Collection, Iterable, Mapping
 
 from pytest_pveha.clock import READ
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.cluster.cluster import Rules
 from pytest_pveha.handles.nodes import leftovers
-from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node, settled
+from pytest_pveha.observe.ceph_facts.ceph_map import read_osd_map, settled
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.changes import PEOPLE, Change, ChangeClues, done_by, who_did
 from pytest_pveha.terms.configuration import UNKNOWN as UNKNOWN
@@ -72,7 +71,7 @@ def of_the_cluster(observer: Observer) -> dict[str, str]:
 def _osds(observer: Observer) -> str:
     """Return which OSDs are up, and the reweight of each, which also shows whether it is out."""
     try:
-        osds = ask_any_node(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK))).osds
+        osds = read_osd_map(observer).osds
     except SiteError:
         return UNKNOWN
     return BETWEEN.join(f"{number} {'up' if osd.up else 'down'} {osd.weight:g}" for number, osd in sorted(osds.items()))

@@ -15,8 +15,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guests.vm_counts import Counts
 from pytest_pveha.logbook.kinds import Seen
-from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.unobserved import note_unobserved
+from pytest_pveha.observe.observer import Observer, note_unobserved
 from pytest_pveha.observe.watchers.registry import Watchers, watcher
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId

@@ -15,6 +15,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.kinds import GuestOutlook, RecoveryTimes
 from pytest_pveha.observe.ceph_facts.ceph_clients import guests_on_ceph, has_one_network
+from pytest_pveha.observe.ceph_facts.ceph_map import read_osd_map
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.passes import in_parallel, one_pass
@@ -34,7 +35,7 @@ from pytest_pveha.run.planning.targets import sharing_a_storage
 from pytest_pveha.run.read_only import unrecorded_observer, visited
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection.suite_test import SuiteTest
-from pytest_pveha.scenario.ceph import osds_on, outlook, read_osd_map
+from pytest_pveha.scenario.ceph import osds_on, outlook
 from pytest_pveha.scenario.target_needs import TargetSurvey
 from pytest_pveha.staging.provision.layout import OwnGuest
 from pytest_pveha.terms.guest_id import GuestId

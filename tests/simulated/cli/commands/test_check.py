@@ -11,7 +11,7 @@ import pytest
 
 from pytest_pveha.cli.commands import check
 from pytest_pveha.inventory import load, node_digest
-from pytest_pveha.readiness.unseen import NO_RIGHT
+from pytest_pveha.readiness.check import NO_RIGHT
 from pytest_pveha.run.planning.answer import PreflightAnswer
 from pytest_pveha.run.planning.documents import ask_papers
 from pytest_pveha.run.result_files import declared_key

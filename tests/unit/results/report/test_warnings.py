@@ -2,7 +2,7 @@
 
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import Verdict
-from pytest_pveha.readiness.unseen import UNDECLARED
+from pytest_pveha.readiness.check import UNDECLARED
 from pytest_pveha.results.report.warnings import warnings
 from pytest_pveha.terms.finding import Code
 
