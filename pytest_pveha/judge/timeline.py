@@ -1,4 +1,4 @@
-"""The data of the report's charts: each test's probes, marks and expectations, in seconds since its fault."""
+"""The data of the report's charts: each test's probes and expectations, in seconds since its fault."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from itertools import zip_longest
 
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.outages import observed
-from pytest_pveha.judge.phases import phases, zero_of
+from pytest_pveha.judge.phases import zero_of
 from pytest_pveha.judge.rebuild_timeline import RebuildTimeline, rebuild_timeline
 from pytest_pveha.judge.records import PROCESSES, TestFacts
 from pytest_pveha.logbook.journal import Line
@@ -33,17 +33,6 @@ class ProbeTimeline:
     subject: str
     what: str
     segments: tuple[ChartedAnswers, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class ChartedMoment:
-    """A moment in the chart: the begin of a phase, or of an act on the site."""
-
-    name: str
-    at: float
-    low: float
-    high: float
-    source: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,11 +63,9 @@ class TestTimeline:
     __test__ = False
 
     test: str
-    title: str
     roles: tuple[tuple[str, str], ...]
     has_fault: bool
     probes: tuple[ProbeTimeline, ...]
-    marks: tuple[ChartedMoment, ...]
     expectations: tuple[Expectation, ...]
     paths: tuple[PathLine, ...] = ()
     broken: tuple[ChartedFault, ...] = ()
@@ -103,11 +90,9 @@ def _timeline(test: TestFacts) -> TestTimeline:
     faults = [fault for fault in test.faults if fault.proves and not fault.trial]
     return TestTimeline(
         test=test.id,
-        title=test.title,
         roles=tuple(sorted(test.roles.items())),
         has_fault=effect is not None,
         probes=tuple(_probe(test, name, zero) for name in charted),
-        marks=_marks(test, zero),
         expectations=(*expectations, *_audits(test)),
         paths=tuple(test.paths),
         rebuild=rebuild_timeline(test, zero),
@@ -131,20 +116,6 @@ def _end(run: Samples, following: Samples | None, limit: int) -> int:
     if following is None or following.first - run.last_end > limit:
         return run.last_end
     return max(run.first, following.first)
-
-
-def _marks(test: TestFacts, zero: int) -> tuple[ChartedMoment, ...]:
-    """Return the phases, and each fault's injection and heal, in the order of time."""
-    marks = [ChartedMoment(phase.name, phase.start, phase.low, phase.high, phase.source) for phase in phases(test)]
-    for fault in test.faults:
-        if fault.before is not None:
-            after = fault.before if fault.after is None else max(fault.before, fault.after)
-            low, high = _since(fault.before, zero), _since(after, zero)
-            marks.append(ChartedMoment(f"{fault.fault} injected", low, low, high, fault.type))
-        if fault.heal_at is not None:
-            at = _since(fault.heal_at, zero)
-            marks.append(ChartedMoment(f"{fault.fault} heal", at, at, at, fault.type))
-    return tuple(sorted(marks, key=lambda mark: (mark.at, mark.name)))
 
 
 def _audits(test: TestFacts) -> Iterator[Expectation]:

@@ -245,7 +245,7 @@ class ResultFiles:
                 key, trouble = None, str(error)
             try:
                 if key is not None:
-                    return [f"sealed: signed by {seal(folder, key, identity).identity}; {check}"]
+                    return [f"sealed: signed by {seal(folder, key, identity)}; {check}"]
             except PvehaError as error:
                 trouble = str(error)
         try:

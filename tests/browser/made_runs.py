@@ -127,7 +127,7 @@ def _node_test(number: int, role: str, guests: list[str], *, slow: bool) -> tupl
     )
     expected = (Expectation(f"{node} is fenced", 240.0, "met", f"{node} is unknown, fenced", 66.2, 67.2),)
     broken = (ChartedFault(FAULTS[number % len(FAULTS)], (node,), node),)
-    return test, TestTimeline(ident, title, ((role, node),), True, probes, (), expected, broken=broken)
+    return test, TestTimeline(ident, ((role, node),), True, probes, expected, broken=broken)
 
 
 def _guest_test(guest: str) -> dict[str, Any]:

@@ -204,7 +204,6 @@ def tier_restore(test: TestFacts, params: Mapping[str, Any]) -> TierRestore:
 
 def judge_tier_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the sum of the guests' restore times; the reason has throughput and estimate."""
-    del subject
     tier = tier_restore(test, params)
     return replace(tier.took, about=tier.remark)
 
@@ -229,7 +228,6 @@ def judge_backup_age(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     Raises:
         Inconclusive: nobody looked.
     """
-    del params
     row = next((backup for backup in test.backups if backup.guest == subject), None)
     if row is None:
         raise Inconclusive(f"no backup of {subject} was looked for")

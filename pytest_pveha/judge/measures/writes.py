@@ -69,11 +69,6 @@ class Life:
     name: str
     readings: list[WritesReading] = field(default_factory=list)
 
-    def offset(self) -> tuple[int, int]:
-        """Return by how much our clock is ahead of its uptime (ns), by all readings: least and greatest."""
-        offsets = [(reading.asked - reading.uptime - STEP, reading.answered - reading.uptime) for reading in self.seen]
-        return min(low for low, _ in offsets), max(high for _, high in offsets)
-
     @property
     def seen(self) -> list[_Seen]:
         """The readings that have its uptime."""

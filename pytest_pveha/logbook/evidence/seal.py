@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from pathlib import Path
 
 from pytest_pveha.errors import EvidenceError
@@ -11,9 +10,7 @@ from pytest_pveha.logbook.evidence.manifest import (
     ALLOWED_SIGNERS,
     MANIFEST,
     SIGNATURE,
-    SIMULATED,
     TIMESTAMP,
-    is_plain_file,
     new_manifest,
     write_durably,
     write_manifest,
@@ -23,17 +20,7 @@ NO_KEY = "the inventory names no evidence.signing_key, and there is no --pveha-s
 """Why the evidence isn't signed if nobody was asked to sign it."""
 
 
-@dataclass(frozen=True, slots=True)
-class SealResult:
-    """The seal of a run folder."""
-
-    manifest: Path
-    signed: bool
-    identity: str | None
-    simulated: bool
-
-
-def seal(run_dir: Path, key: Path | None, identity: str | None) -> SealResult:
+def seal(run_dir: Path, key: Path | None, identity: str | None) -> str | None:
     """Write the folder's MANIFEST and, if there is a key, MANIFEST.sig and the key's allowed_signers line.
 
     An earlier signature and timestamp are removed first, so that they never stand beside a new manifest. Without
@@ -45,8 +32,8 @@ def seal(run_dir: Path, key: Path | None, identity: str | None) -> SealResult:
     for name in (SIGNATURE, ALLOWED_SIGNERS, TIMESTAMP):
         (run_dir / name).unlink(missing_ok=True)
     if key is None:
-        manifest = write_manifest(run_dir)
-        return SealResult(manifest, signed=False, identity=None, simulated=is_plain_file(run_dir / SIMULATED))
+        write_manifest(run_dir)
+        return None
     content = new_manifest(run_dir)
     try:
         identity = identity or sshsig.owner(key)
@@ -58,4 +45,4 @@ def seal(run_dir: Path, key: Path | None, identity: str | None) -> SealResult:
     write_durably(run_dir / ALLOWED_SIGNERS, allowed)
     write_durably(run_dir / SIGNATURE, signature)
     write_durably(run_dir / MANIFEST, content)  # last, so that a crash leaves no seal that lacks its signature
-    return SealResult(run_dir / MANIFEST, signed=True, identity=identity, simulated=is_plain_file(run_dir / SIMULATED))
+    return identity

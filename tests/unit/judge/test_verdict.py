@@ -568,7 +568,7 @@ def test_the_judge_never_raises(places: list[tuple[int, Entry]], keep: bool) -> 
 
 
 def test_the_timeline_is_what_the_report_draws() -> None:
-    """Probes have contiguous segments in seconds since the fault; marks and expectations stand beside them."""
+    """Probes have contiguous segments in seconds since the fault; expectations stand beside them."""
     (timeline,) = timelines(chained(accepted_run()))
     assert timeline.test == TEST
     assert timeline.has_fault
@@ -579,9 +579,6 @@ def test_the_timeline_is_what_the_report_draws() -> None:
         (0.0, 147.1, "bad"),
         (147.1, 500.002, "good"),
     ]
-    marks = {mark.name: mark for mark in timeline.marks}
-    assert (marks["power-cut-1 injected"].low, marks["power-cut-1 injected"].high) == (-2.0, -1.9)
-    assert {"power-cut-1 heal", "application", "fence"} <= marks.keys()
     assert (timeline.expectations[0].condition, timeline.expectations[0].high) == ("node pve1 is fenced", 127.0)
 
 

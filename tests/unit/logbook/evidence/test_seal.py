@@ -159,7 +159,7 @@ def test_a_removed_part_of_the_seal_is_found(run: Path, gone: str) -> None:
 def test_an_unsigned_run_says_so(tmp_path: Path, key: Path) -> None:
     """Without a key the run is intact at best, and fails as soon as a signer is expected."""
     run = make_run(tmp_path / "run")
-    assert not seal(run, None, None).signed
+    assert seal(run, None, None) is None
     report = verified(run)
     assert (report.ok, report.signed, report.signer) == (True, False, None)
     assert report.lines[-1].startswith("INTACT, NOT SIGNED")
@@ -171,7 +171,7 @@ def test_an_unsigned_run_says_so(tmp_path: Path, key: Path) -> None:
 def test_a_simulated_run_says_so_in_its_seal(tmp_path: Path, key: Path) -> None:
     """SIMULATED is in the manifest and first in what verify prints; removing or adding it is found."""
     run = make_run(tmp_path / "run", simulated=True)
-    assert seal(run, key, WHO).simulated
+    seal(run, key, WHO)
     assert "  SIMULATED\n" in (run / "MANIFEST").read_text()
     assert verified(run).lines[0].startswith("SIMULATED")
     (run / "SIMULATED").unlink()
@@ -273,9 +273,9 @@ def test_a_file_listed_twice_is_found(run: Path) -> None:
 def test_a_key_without_a_signer_signs_under_its_comment(tmp_path: Path, key: Path) -> None:
     """Without a usable comment, the name comes from the key's checksum."""
     run, public = make_run(tmp_path / "run"), Path(f"{key}.pub")
-    assert seal(run, key, None).identity == verified(run).signer == verified(run, public).signer == "test"
+    assert seal(run, key, None) == verified(run).signer == verified(run, public).signer == "test"
     public.write_text(public.read_text().replace(" test", " two words"))
-    signer = seal(run, key, None).identity
+    signer = seal(run, key, None)
     assert signer is not None
     assert signer.startswith("key-")
     assert signer == verified(run).signer == verified(run, public).signer

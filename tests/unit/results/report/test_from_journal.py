@@ -133,7 +133,8 @@ def test_a_run_folder_is_sealed_and_judged_again(tmp_path: Path) -> None:
     (run / "verdict.json").write_bytes(dump(judge(lines)))
     (run / "report.html").write_text(shown(accepted_run())[1])
     sshsig.throwaway_key(tmp_path / "id", "made for one test")
-    assert seal(run, tmp_path / "id", "ha-team@example.org").simulated
+    seal(run, tmp_path / "id", "ha-team@example.org")
+    assert (run / "SIMULATED").is_file()
     shutil.copy(run / "allowed_signers", tmp_path / "allowed")
 
     def rejudge(folder: Path) -> bytes:
