@@ -15,8 +15,8 @@ from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.verdict import dump, judge
-from pytest_pveha.logbook.evidence.manifest import extended_by_heal
-from pytest_pveha.logbook.journal import Line, read
+from pytest_pveha.logbook.evidence.manifest import read_as_sealed
+from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.kinds import ClaimLine, OutlookLine
 from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.results.history.entry import entry
@@ -55,9 +55,7 @@ def with_present_limits(run: SourceRun, objectives: Json) -> SourceRun:
     now_in_time = [forecast for forecast in late if forecast.latest <= rtos.get(forecast.sid, 0)]
     if not limits and not now_in_time:  # no missed claim and no late forecast would meet its present limit
         return run
-    extended = extended_by_heal(run.path)  # lines that a heal appended after the seal don't count
-    sealed = extended.sealed if extended else read(run.path / "journal.jsonl")
-    lines = [_corrected(line, limits, rtos) for line in sealed]
+    lines = [_corrected(line, limits, rtos) for line in read_as_sealed(run.path)]
     verdict = json.loads(dump(judge(lines)))
     summary = replace(
         entry(run.folder, lines, Verdict.from_json(verdict)), past=run.entry.past, appended=run.entry.appended

@@ -13,7 +13,6 @@ from pytest_pveha.acceptance import standby, untested
 from pytest_pveha.acceptance.page_one import grantor, limit, page_one, slower_restore, word
 from pytest_pveha.acceptance.rows import (
     ClassicRow,
-    ConsentRow,
     Incident,
     OfRun,
     ProofRow,
@@ -24,7 +23,6 @@ from pytest_pveha.acceptance.rows import (
 )
 from pytest_pveha.acceptance.signed_page import fit_on_page_one, signed_page
 from pytest_pveha.acceptance.stored import same_id
-from pytest_pveha.acceptance.warnings import by_code
 from pytest_pveha.judge import naming
 from pytest_pveha.judge.stored_verdict import Stall
 from pytest_pveha.logbook.evidence.manifest import ALLOWED_SIGNERS, MANIFEST, RECORD, SIGNATURE, SOURCES
@@ -32,7 +30,7 @@ from pytest_pveha.logbook.evidence.sshsig import NAMESPACE
 from pytest_pveha.results.history.software import PACKAGE, PROXMOX
 from pytest_pveha.results.report import badges, come_back, results, stalls
 from pytest_pveha.results.report.summary import Summary
-from pytest_pveha.terms import durations, words
+from pytest_pveha.terms import durations, grouping, words
 from pytest_pveha.terms.come_back import QUESTION
 from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
 from pytest_pveha.terms.lists import abridged, listed
@@ -193,9 +191,7 @@ def _without_proof(progress: Completeness) -> RecordTable:
 
 def _consents(record: Record) -> RecordTable:
     """Return a row for each consent under which runs have disturbed the site, newest first."""
-    runs_by_consent: dict[ConsentRow, list[ConsentRow]] = {}
-    for row in reversed(record.consents):
-        runs_by_consent.setdefault(replace(row, run=None, at=None), []).append(row)
+    runs_by_consent = grouping.grouped(reversed(record.consents), lambda row: replace(row, run=None, at=None))
     cells = []
     for consent, runs in runs_by_consent.items():
         period = f"{_minute(consent.not_before)} to {_minute(consent.not_after)}" if consent.granted_by else ""
@@ -336,7 +332,9 @@ def _background(record: Record, grouped: bool) -> Iterator[RecordTable]:
 
 def _warnings(warnings: Sequence[WarningRow], grouped: bool) -> Iterator[list[str]]:
     """Yield a row for each warning. If ``grouped``, many of one code share a row that names all their subjects."""
-    for same_code in by_code(warnings):
+    # a warning without a subject stays alone, because only its text names it
+    by_code = grouping.grouped(warnings, lambda row: (row.code, "" if row.subject else row.headline))
+    for same_code in by_code.values():
         size = _SUBJECTS_IN_A_ROW if grouped and len(same_code) > _OWN_ROWS else 1
         for begin in range(0, len(same_code), size):
             first, *others = same_code[begin : begin + size]

@@ -13,7 +13,7 @@ from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.terms import words
-from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 from pytest_pveha.terms.finding import Finding
 
 READY: Final = "ready"
@@ -55,16 +55,10 @@ def oldest(runs: Collection[SourceRun]) -> SourceRun:
 
 
 @dataclass(frozen=True, slots=True)
-class Requirement:
-    """One thing that a complete acceptance needs, with its state."""
+class Requirement(AcceptanceCriterion):
+    """One thing that a complete acceptance needs, with its proofs or its gap."""
 
-    kind: Kind
-    id: str
-    """Such as ``power-cut``, ``pve2`` or ``vm:100``."""
-    name: str
     state: State = State.MISSING
-    why: str = ""
-    """Whole sentences. If it is proven, they name the limits of that proof."""
     remedy: str = ""
     """What a person must change, in whole sentences with the command or the inventory's line."""
     gap: ProofGap | None = None
@@ -101,17 +95,8 @@ class Requirement:
         return self.gap is not None and self.gap.code in codes
 
     @property
-    def label(self) -> str:
-        """Its name as part of a sentence."""
-        return self.name if self.kind in (Kind.NODE, Kind.GUEST) else f"“{self.name}”"
-
-    @property
     def explanation(self) -> str:
         return words.joined(self.why, self.remedy)
-
-    @property
-    def is_settled(self) -> bool:
-        return self.state in (State.PROVEN, State.EXCEPTED)
 
     @property
     def is_due(self) -> bool:

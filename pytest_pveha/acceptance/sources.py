@@ -44,12 +44,12 @@ def read_run(site: Path, entry: HistoryEntry) -> SourceRun:
         environment=environment_of(path, ()),
     )
     if is_plain_file(path / MANIFEST):
-        run = replace(run, manifest_sha256=digest(path / MANIFEST), key=_signing_key(path))
+        run = replace(run, manifest_sha256=digest(path / MANIFEST), key=signing_key_of(path))
     return replace(run, is_healed=was_healed(path)) if run.outcome is Outcome.DIRTY else run
 
 
-def _signing_key(folder: Path) -> str | None:
-    """Return the fingerprint in the run's signature; None if it has none that can be read."""
+def signing_key_of(folder: Path) -> str | None:
+    """Return the fingerprint in the folder's signature; None if it has none that can be read."""
     try:
         return sshsig.parse((folder / SIGNATURE).read_text(encoding="utf-8")).fingerprint
     except (EvidenceError, OSError, ValueError):

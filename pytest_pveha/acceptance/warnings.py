@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from pytest_pveha.acceptance.questions import questions
 from pytest_pveha.acceptance.rows import WarningRow, stamp
 from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.verdicts import GATE
 
 
@@ -55,9 +54,3 @@ def _of_today(site: Evidence) -> Iterator[WarningRow]:
         for finding in site.inventory.levels.of(check.findings):
             if check.id not in questioned and finding not in objections:
                 yield WarningRow(finding.code, finding.headline, finding.subject)
-
-
-def by_code(rows: Sequence[WarningRow]) -> list[list[WarningRow]]:
-    """Return the warnings in groups of one code. One without a subject stays alone, because only its text names it."""
-    groups = grouped(rows, lambda row: (row.code, "" if row.subject else row.headline))
-    return list(groups.values())

@@ -15,7 +15,8 @@ from pytest_pveha.terms.finding import Code, Finding, Premise, define
 from pytest_pveha.terms.refusals import CONTINUE
 
 
-def _unproven(name: str, headline: str, remedy: str) -> Code:
+def define_unproven(name: str, headline: str, remedy: str) -> Code:
+    """Define the code of a finding that leads to the verdict "not proven"."""
     return define(name, headline, remedy, "unknown", verdict="not proven")
 
 
@@ -31,10 +32,12 @@ HEAL: Final = "Run “pveha heal”, and repair by hand what it reports"
 """What to do about a dirty site."""
 
 DIRTY: Final = define("site-dirty", "{message}", HEAL, verdict="dirty")
-INTERRUPTED: Final = _unproven("interrupted", "the test was interrupted ({message})", "Run again")
-CUT_OFF: Final = _unproven("test-cut-off", "the run was cut off during this test", "Run “pveha heal”, then run again")
-NOT_BEGUN: Final = _unproven("not-begun", "the journal does not say that it was begun", "Run again")
-SKIPPED: Final = _unproven("skipped", "{message}", "Give the test what it lacks, or waive it in the inventory")
+INTERRUPTED: Final = define_unproven("interrupted", "the test was interrupted ({message})", "Run again")
+CUT_OFF: Final = define_unproven(
+    "test-cut-off", "the run was cut off during this test", "Run “pveha heal”, then run again"
+)
+NOT_BEGUN: Final = define_unproven("not-begun", "the journal does not say that it was begun", "Run again")
+SKIPPED: Final = define_unproven("skipped", "{message}", "Give the test what it lacks, or waive it in the inventory")
 REFUSED: Final = _refusal("refused", "Fix what the message names; “pveha plan” shows whether it is gone")
 ERROR: Final = define("error", "{error}: {message}", "Fix what the message names, and repeat the test", "unknown")
 
@@ -65,11 +68,11 @@ _BY_ERROR: Final[Mapping[str, Code]] = {
     ),
     "SiteDirty": _refusal("not-healed-yet", HEAL),
     "SiteBusy": _refusal("site-busy", "Wait for the other run; “pveha status” shows it"),
-    "StopAsked": _unproven("stopped", "{message}", CONTINUE),
-    "Unrecorded": _unproven("unrecorded", "{message}", "Make room in the report folder, and run again"),
+    "StopAsked": define_unproven("stopped", "{message}", CONTINUE),
+    "Unrecorded": define_unproven("unrecorded", "{message}", "Make room in the report folder, and run again"),
     **dict.fromkeys(
         ("UsageError", "InventoryError"),
-        _unproven("wrong-usage", "{message}", "Correct the inventory or the test, and run again"),
+        define_unproven("wrong-usage", "{message}", "Correct the inventory or the test, and run again"),
     ),
     "Skipped": SKIPPED,
     "Interrupted": INTERRUPTED,

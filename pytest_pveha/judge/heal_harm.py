@@ -15,7 +15,7 @@ from pytest_pveha.judge.crash import is_by_healer, was_closed_by_heal
 from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import ChangeLine, Seen
 from pytest_pveha.logbook.open_runs import open_changes
-from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.guest_id import GuestId, is_guest
 from pytest_pveha.terms.placement import Placement, node_in, on_any_node, seen_name
 
 _RUNNING = ("started", "migrate", "relocate")
@@ -57,7 +57,7 @@ def harm_by_heals(lines: Sequence[Line]) -> dict[str, HealHarm]:
 def _guests_named(lines: Sequence[Line]) -> set[str]:
     names = {change.guest for _, change in of_kind(lines, ChangeLine)}
     names.update(seen.what.removeprefix("service/") for _, seen in of_kind(lines, Seen))
-    return {name for name in names if GuestId.of(name).is_vm or GuestId.of(name).is_container}
+    return set(filter(is_guest, names))
 
 
 def _harm(sid: str, of_the_run: Sequence[Line], of_heals: Sequence[Line]) -> HealHarm:

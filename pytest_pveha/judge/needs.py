@@ -9,7 +9,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from pytest_pveha.logbook.kinds import GroupBoot, GuestOutlook, Timed
-from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.guest_id import is_guest
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,18 +34,13 @@ class Needs:
     def of(cls, boot: Timed | None, declared: Collection[str]) -> Needs:
         """Return the needs of a guest for which the inventory declares these addresses."""
         group = boot.group if boot and boot.group else GroupBoot()
-        absent = [asked for asked in group.unmet if _is_guest(asked)]
-        machines = [asked for asked in group.unmet if not _is_guest(asked)]
+        absent = [asked for asked in group.unmet if is_guest(asked)]
+        machines = [asked for asked in group.unmet if not is_guest(asked)]
         if machines and set(machines) <= set(declared):
             # its copy never worked, so nobody has seen it wait for a guest
             guests = sorted({*group.needs, *absent})
             return cls(guests, gives_up=bool(guests), machines=machines, is_declared=True)
         return cls(group.needs, group.gives_up, group.waited, group.resumes, absent, machines)
-
-
-def _is_guest(asked: str) -> bool:
-    guest = GuestId.of(asked)
-    return guest.is_vm or guest.is_container
 
 
 def are_kept_apart(guest: GuestOutlook, sid: str, other: GuestOutlook) -> bool:

@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import chain, product
-from typing import Final, Protocol
+from typing import Final
 
 from pytest_pveha.judge import recorded
 from pytest_pveha.judge.caveats import content_checked
@@ -20,7 +20,7 @@ from pytest_pveha.judge.coverage import earlier_proofs
 from pytest_pveha.judge.records import RunFacts, TestFacts, mapping, strings
 from pytest_pveha.judge.rules import SINCE
 from pytest_pveha.judge.slow_phase import BOOT, FENCING, FIELD, NONE, START, only_late
-from pytest_pveha.judge.stored_tests import Claim
+from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import JudgedStatement, ListedResult
 from pytest_pveha.logbook.rules import UNNUMBERED
 from pytest_pveha.terms import verdicts
@@ -288,25 +288,8 @@ REQUIREMENTS: Final = (
 )
 
 
-class Judged(Protocol):
-    """A test with its verdict."""
-
-    @property
-    def id(self) -> str: ...
-    @property
-    def verdict(self) -> str: ...
-    @property
-    def reason(self) -> str: ...
-    @property
-    def findings(self) -> Sequence[Finding]: ...
-    @property
-    def means(self) -> Sequence[str]: ...
-    @property
-    def claims(self) -> Sequence[Claim]: ...
-
-
 def answers(
-    tests: Sequence[Judged], facts: RunFacts, table: Sequence[Requirement] = REQUIREMENTS
+    tests: Sequence[JudgedTest], facts: RunFacts, table: Sequence[Requirement] = REQUIREMENTS
 ) -> tuple[JudgedStatement, ...]:
     """Return the verdict on every requirement of the table, by these tests alone.
 
@@ -337,7 +320,7 @@ def _left_out(facts: RunFacts) -> dict[str, Finding]:
 
 
 def _applicable_requirements(
-    table: Sequence[Requirement], tests: Sequence[Judged], left_out: Collection[str]
+    table: Sequence[Requirement], tests: Sequence[JudgedTest], left_out: Collection[str]
 ) -> list[Requirement]:
     """Return the requirements that apply to this run, without tests that the run's version didn't have yet.
 
@@ -379,7 +362,7 @@ def _is_among(paths: Iterable[str], test: str) -> bool:
     return any(is_named(path, test) for path in paths)
 
 
-def _with_stand_in(requirement: Requirement, tests: Sequence[Judged]) -> Requirement:
+def _with_stand_in(requirement: Requirement, tests: Sequence[JudgedTest]) -> Requirement:
     """Let the power-loss tests stand for the physical power cut, if they cut the mains by a PDU or an operator.
 
     A site without BMCs does so, and then leaves out the test that would repeat it.
@@ -399,7 +382,7 @@ class _RequirementInRun:
     """The tests of one requirement in one run, and the verdict that they give."""
 
     def __init__(
-        self, requirement: Requirement, tests: Sequence[Judged], facts: RunFacts, left_out: Mapping[str, Finding]
+        self, requirement: Requirement, tests: Sequence[JudgedTest], facts: RunFacts, left_out: Mapping[str, Finding]
     ) -> None:
         """Pick the requirement's own tests. ``left_out`` says by test id why a test wasn't in the run."""
         self._requirement = requirement
@@ -431,7 +414,7 @@ class _RequirementInRun:
         advice = [finding for finding in findings if not finding.counts]
         return self._without_objection(tests, ruled_out + advice)
 
-    def _without_objection(self, tests: Sequence[Judged], warnings: Sequence[Finding]) -> JudgedStatement:
+    def _without_objection(self, tests: Sequence[JudgedTest], warnings: Sequence[Finding]) -> JudgedStatement:
         """Return "warning" if a guest was late in one of the tests or there are ``warnings``, and else "accepted"."""
         for test in tests:
             if _is_only_late(test, self._requirement):
@@ -577,13 +560,13 @@ class _RequirementInRun:
             if any(claim.measure == "restore_time" for claim in record.claims) and not content_checked(record):
                 yield f"{_short(record.id)} didn't check the restored content; set backup.restore.checksum_file"
 
-    def _accepted_records(self, tests: Iterable[Judged]) -> list[TestFacts]:
+    def _accepted_records(self, tests: Iterable[JudgedTest]) -> list[TestFacts]:
         """Return the journal's records of those of these tests that are accepted."""
         records = self._facts.tests
         return [records[test.id] for test in tests if test.verdict == "accepted" and test.id in records]
 
 
-def _own_tests(requirement: Requirement, tests: Sequence[Judged]) -> dict[str, Judged]:
+def _own_tests(requirement: Requirement, tests: Sequence[JudgedTest]) -> dict[str, JudgedTest]:
     """Return the run's tests that belong to the requirement by their ids, in the order of its paths."""
     own = {}
     for path, test in product(requirement.tests, tests):
@@ -594,7 +577,7 @@ def _own_tests(requirement: Requirement, tests: Sequence[Judged]) -> dict[str, J
     return own
 
 
-def _phases_that_failed(requirement: Requirement, tests: Sequence[Judged]) -> set[str]:
+def _phases_that_failed(requirement: Requirement, tests: Sequence[JudgedTest]) -> set[str]:
     """Return the slow phases, such as fencing or boot, that made a guest late in this requirement's rejected tests."""
     phases = set()
     for test in tests:
@@ -606,7 +589,7 @@ def _phases_that_failed(requirement: Requirement, tests: Sequence[Judged]) -> se
     return phases
 
 
-def _is_only_late(test: Judged, requirement: Requirement) -> bool:
+def _is_only_late(test: JudgedTest, requirement: Requirement) -> bool:
     """Return whether the test failed only because of slow phases that the requirement isn't about."""
     phases = only_late(test.findings)
     return bool(phases) and phases <= set(requirement.not_about)

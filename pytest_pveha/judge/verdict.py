@@ -11,7 +11,16 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.judge import fault_findings, old_lines, production, recorded, trials, updated_versions, watched_update
+from pytest_pveha.judge import (
+    endings,
+    fault_findings,
+    old_lines,
+    production,
+    recorded,
+    trials,
+    updated_versions,
+    watched_update,
+)
 from pytest_pveha.judge.alerts import QUESTION, alert_findings, alerted, alerts_answer, unproven_alerts
 from pytest_pveha.judge.ceph_stalls import ceph_stalls
 from pytest_pveha.judge.come_back import ComingBack
@@ -44,7 +53,7 @@ from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.kinds import Draw, RecordedApproval, SnapshotLine
 from pytest_pveha.logbook.rules import UNNUMBERED
 from pytest_pveha.terms import verdicts
-from pytest_pveha.terms.finding import Code, Finding, define, in_words
+from pytest_pveha.terms.finding import Finding, in_words
 from pytest_pveha.terms.found_guests import guest_changes
 from pytest_pveha.terms.left_out import RULED_OUT
 from pytest_pveha.terms.levels import Levels
@@ -55,24 +64,19 @@ _LEFT_OUT_VERDICTS: Final = {"not_applicable": "not applicable", "waived": "waiv
 """A list of tests in the run's opening line → the verdict of those tests."""
 
 
-def _not_proven_code(name: str, headline: str, remedy: str) -> Code:
-    """Define the code of a finding that leads to the verdict "not proven"."""
-    return define(name, headline, remedy, "unknown", verdict="not proven")
-
-
-NOT_OPENED: Final = _not_proven_code(
+NOT_OPENED: Final = endings.define_unproven(
     "run-not-opened", "the journal does not begin with the opening of a run, so it names no cluster", "Run again"
 )
-CUT_OFF: Final = _not_proven_code(
+CUT_OFF: Final = endings.define_unproven(
     "run-cut-off",
     "the run was cut off, so its later results are missing",
     "Run “pveha heal”, then run again",
 )
-UNFINISHED: Final = _not_proven_code("run-unfinished", "the run did not finish: {why}", "Run again")
-EMPTY: Final = _not_proven_code(
+UNFINISHED: Final = endings.define_unproven("run-unfinished", "the run did not finish: {why}", "Run again")
+EMPTY: Final = endings.define_unproven(
     "run-empty", "no test was judged, and an empty run proves nothing", "Select tests that apply"
 )
-NOT_RUN: Final = _not_proven_code("did-not-run", "the test didn't run, because {why}", "Run again")
+NOT_RUN: Final = endings.define_unproven("did-not-run", "the test didn't run, because {why}", "Run again")
 
 
 def dump(verdict: Verdict) -> bytes:

@@ -177,8 +177,7 @@ class Journal:
         lines = _parse_chain(self.path, whole, after)
         self._size = len(whole)
         self._last = lines[-1] if lines else after
-        if self._last is not None:
-            self._prev = digest(self._last.encode())
+        self._prev = _prev_after(self._last)
 
         notes = []
         if torn:

@@ -29,7 +29,7 @@ from pytest_pveha.logbook.kinds import (
 from pytest_pveha.logbook.private import private_directory
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.move_harm import LEFT_DOWN
-from pytest_pveha.whole_files import sync_folder
+from pytest_pveha.whole_files import sync_folder, write_whole
 
 _STATES: Final = {
     FaultInject.KIND: "injected",
@@ -138,17 +138,10 @@ class OpenRuns:
 
     def add(self, run_dir: Path) -> None:
         """Register this run, so that the next run and ``pveha heal`` find it from any working directory. Idempotent."""
-        entry = self._entry(run_dir)
-        fresh = entry.with_suffix(".new")
+        content = json.dumps({"run_dir": str(run_dir.resolve())}) + "\n"
         try:
             private_directory(self.state_dir)
-            descriptor = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-            with os.fdopen(descriptor, "w", encoding="utf-8") as file:
-                json.dump({"run_dir": str(run_dir.resolve())}, file)
-                file.write("\n")
-                file.flush()
-                os.fsync(file.fileno())
-            fresh.replace(entry)
+            write_whole(self._entry(run_dir), content.encode(), 0o600)
             sync_folder(self.state_dir)
         except OSError as error:
             raise Unrecorded(

@@ -22,6 +22,7 @@ from pytest_pveha import linux
 from pytest_pveha.errors import EvidenceError, UsageError
 from pytest_pveha.logbook.open_runs import state_home
 from pytest_pveha.logbook.private import private_directory
+from pytest_pveha.whole_files import write_whole
 
 Word = Literal["done", "refuse"]
 WORDS: Final = ("done", "refuse")
@@ -109,12 +110,9 @@ class OperatorInbox:
             EvidenceError: the answer can't be written.
         """
         path = self._answer(_checked_step(step))
-        draft = path.with_name(f"{path.name}.{os.getpid()}")
         try:
-            _write_new(draft, {"word": word, "user": user})
-            with contextlib.suppress(FileExistsError):
-                os.link(draft, path)  # unlike a rename, this fails if there is an answer already
-            draft.unlink()
+            with contextlib.suppress(FileExistsError):  # there is an answer already
+                write_whole(path, json.dumps({"word": word, "user": user}).encode() + b"\n", 0o600, new=True)
         except OSError as error:
             raise EvidenceError(
                 f"{path}: cannot be written ({error.strerror}), so the run does not get this answer"
@@ -154,13 +152,11 @@ class OperatorInbox:
     def _write(self, question: Question, *, anew: bool = False) -> None:
         """Write the question's file atomically. With ``anew``, delete an earlier answer to its step first."""
         path = self._folder / f"{question.step}.json"
-        draft = path.with_name(f"{path.name}.{os.getpid()}")
         try:
             private_directory(self._folder)
             if anew:
                 self._answer(question.step).unlink(missing_ok=True)
-            _write_new(draft, asdict(question))
-            draft.replace(path)
+            write_whole(path, json.dumps(asdict(question)).encode() + b"\n", 0o600)
         except OSError as error:
             raise EvidenceError(
                 f"{path}: cannot be written ({error.strerror}), so nobody can be asked; set PVEHA_STATE"
@@ -184,16 +180,6 @@ def _checked_step(step: str) -> str:
     if not is_step(step):
         raise UsageError(f"{step!r} cannot be a step's name; use lower-case letters, digits and hyphens")
     return step
-
-
-def _write_new(path: Path, content: Mapping[str, Any]) -> None:
-    path.unlink(missing_ok=True)
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
-    with os.fdopen(descriptor, "w", encoding="utf-8") as file:
-        json.dump(content, file)
-        file.write("\n")
-        file.flush()
-        os.fsync(file.fileno())
 
 
 def _read(path: Path) -> dict[str, Any] | None:

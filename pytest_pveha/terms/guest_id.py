@@ -61,3 +61,8 @@ class GuestId(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.kind}:{self.number}"
+
+
+def is_guest(name: str) -> bool:
+    """Return whether the name is a guest's id, and not that of a node or anything else."""
+    return GuestId.of(name).kind in _KINDS.values()

@@ -6,6 +6,7 @@ import json
 from collections.abc import Iterator
 from typing import Any, Final
 
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.words import short
 
 _NAMING_KEYS: Final = (
@@ -42,15 +43,15 @@ def _are_rows(values: list[Any]) -> bool:
 
 def _by_name(rows: list[dict[str, Any]]) -> dict[str, dict[str, Any]]:
     """Return the rows by their names. A row without a name of its own gets its number among its like."""
-    groups: dict[str, list[dict[str, Any]]] = {}
-    for row in rows:
-        name = next((row[key] for key in _NAMING_KEYS if row.get(key) and isinstance(row[key], str)), "row")
-        groups.setdefault(name, []).append(row)
     named = {}
-    for name, group in groups.items():
+    for name, group in grouped(rows, _name_of).items():
         for number, row in enumerate(group, 1):
             named[name if number == 1 else f"{name} #{number}"] = row
     return named
+
+
+def _name_of(row: dict[str, Any]) -> str:
+    return next((row[key] for key in _NAMING_KEYS if row.get(key) and isinstance(row[key], str)), "row")
 
 
 def _shown(value: object) -> str:

@@ -17,14 +17,13 @@ from pytest_pveha.acceptance.document import document
 from pytest_pveha.acceptance.folder import PDF, dumped, rendered
 from pytest_pveha.acceptance.inputs import FIRST_RULES, INPUTS, RecordInputs
 from pytest_pveha.acceptance.pdf import renderer
+from pytest_pveha.acceptance.sources import signing_key_of
 from pytest_pveha.acceptance.status import Archive, without_garbage_collection
 from pytest_pveha.build import is_our_code
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.judge.records import mapping
-from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.logbook.evidence.manifest import (
     RECORD,
-    SIGNATURE,
     SIMULATED,
     SOURCES,
     UNLISTED,
@@ -140,9 +139,7 @@ def _check_names(folder: Path, inputs: RecordInputs, result: Recomputation) -> N
     named = {*(run.folder for run in inputs.runs), *inputs.incidents}
     if differing := sorted(named ^ sources_of(folder).keys()):
         result.fails(SOURCES, f"doesn't agree with {INPUTS} about {listed(differing)}")
-    key = None
-    with suppress(OSError, ValueError, EvidenceError):  # the check of the seal reports a damaged signature
-        key = sshsig.parse((folder / SIGNATURE).read_text(encoding="utf-8")).fingerprint
+    key = signing_key_of(folder)  # the check of the seal reports a damaged signature
     if inputs.writer.key not in (None, key):  # an unsigned record may be signed later
         result.fails(RECORD, f"key is {inputs.writer.key}, but the folder is signed with {key or 'none'}")
 

@@ -13,7 +13,7 @@ from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.naming import with_target
 from pytest_pveha.terms import left_out, verdicts, words
 from pytest_pveha.terms.completeness import Kind, State
-from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.guest_id import is_guest
 from pytest_pveha.terms.pytest_ids import target_of, without_file
 from pytest_pveha.terms.verdicts import Outcome
 
@@ -38,7 +38,7 @@ def with_objections(site: Evidence, requirements: Sequence[Requirement]) -> list
             objections_by_key.setdefault(key, []).append(objection)
     # while the cluster itself isn't ready for a failover, no guest is proven
     against_site = objections_by_key.get(_WHOLE_SITE, ())
-    if any(objection.blocks and not _is_guest(objection.finding.subject) for objection in against_site):
+    if any(objection.blocks and not is_guest(objection.finding.subject) for objection in against_site):
         for key, guest in requirement_by_key.items():
             if guest.kind is Kind.GUEST and guest.state is State.PROVEN:
                 requirement_by_key[key] = guest.lacking(gaps.CLUSTER_UNREADY())
@@ -59,13 +59,9 @@ def _held_against(objection: Objection, requirements: Collection[_Key]) -> _Key 
         return _RESTORE_TEST
     if _Key(Kind.GUEST, subject) in requirements:
         return _Key(Kind.GUEST, subject)
-    if _is_guest(subject) and objection.finding.level == "unsafe":
+    if is_guest(subject) and objection.finding.level == "unsafe":
         return None  # a refusal about a guest that is no requirement
     return _WHOLE_SITE
-
-
-def _is_guest(subject: str) -> bool:
-    return GuestId.of(subject).is_vm or GuestId.of(subject).is_container
 
 
 def _objected(requirement: Requirement, objections: Sequence[Objection]) -> Requirement:

@@ -13,7 +13,7 @@ from typing import Any
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.deaths import death_if_seen
 from pytest_pveha.judge.incident import cut_of
-from pytest_pveha.judge.intervals import Span, ValuePeriod, spells_of
+from pytest_pveha.judge.intervals import Span, ValuePeriod, spells_of, touches
 from pytest_pveha.judge.measured import Measured, counted, seconds_up
 from pytest_pveha.judge.records import TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure, names
@@ -105,7 +105,7 @@ def ran_on(test: TestFacts, subject: str, node: str, begin: int, end: int) -> li
         if end_high < begin or start_low >= end:
             continue
         # the process's age narrows the bounds of its start
-        fitting_starts = [span for span in start_spans if _touch(span, spell.begin)]
+        fitting_starts = [span for span in start_spans if touches(span, [spell.begin])]
         age_low, age_high = max(fitting_starts, default=spell.begin)
         start = max(start_low, age_low), min(start_high, age_high)
         death = death_if_seen(test, node)
@@ -118,7 +118,3 @@ def ran_on(test: TestFacts, subject: str, node: str, begin: int, end: int) -> li
 def _meet(first: Span, second: Span) -> bool:
     """Return whether the spans share more than a moment."""
     return max(first[0], second[0]) < min(first[1], second[1])
-
-
-def _touch(first: Span, second: Span) -> bool:
-    return max(first[0], second[0]) <= min(first[1], second[1])

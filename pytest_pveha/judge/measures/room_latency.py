@@ -10,6 +10,7 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import pairwise
+from statistics import median_high
 from typing import Any, Final, NamedTuple
 
 from pytest_pveha.errors import Inconclusive
@@ -60,7 +61,7 @@ def judge_round_trip(test: TestFacts, subject: str, params: Mapping[str, Any]) -
         if not echo.times:
             raise _unanswered(echo)
         percentiles[_name(echo)] = _percentile(sorted(echo.times), 0.99)
-        medians[_name(echo)] = _middle(echo.times)
+        medians[_name(echo)] = median_high(echo.times)
     slowest = max(percentiles, key=lambda way: percentiles[way].value)
     about = f"{slowest}, half of them within {number(medians[slowest])} ms; the slowest of {len(percentiles)} ways"
     return _worst_of(percentiles.values(), about)
@@ -218,10 +219,6 @@ def _name(echo: Echo) -> str:
 
 def _lost(echo: Echo) -> int:
     return echo.sent - len(echo.times)
-
-
-def _middle(values: Sequence[float]) -> float:
-    return sorted(values)[len(values) // 2]
 
 
 def _percentile(ordered: Sequence[float], share: float) -> _Estimate:

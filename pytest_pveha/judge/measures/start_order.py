@@ -16,6 +16,7 @@ from pytest_pveha.judge.measures import durations
 from pytest_pveha.judge.records import TestFacts, strings, text
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure, names
 from pytest_pveha.terms.finding import Premise
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.placement import node_in, seen_name
 
 
@@ -65,11 +66,8 @@ def recovery_in_turn(guests: Iterable[HasSid], *victims: HasName) -> Measure:
 
 def _starts(test: TestFacts, guests: Iterable[str], begin: int, victims: set[str]) -> dict[str, list[Start]]:
     """Return the starts of these guests on each node."""
-    by_node: dict[str, list[Start]] = {}
-    for sid in guests:
-        if start := _start(test, sid, begin, victims):
-            by_node.setdefault(start.node, []).append(start)
-    return by_node
+    starts = [_start(test, sid, begin, victims) for sid in guests]
+    return grouped(filter(None, starts), lambda start: start.node)
 
 
 def _start(test: TestFacts, sid: str, begin: int, victims: set[str]) -> Start | None:

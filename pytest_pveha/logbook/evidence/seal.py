@@ -24,7 +24,7 @@ def seal(run_dir: Path, key: Path | None, identity: str | None) -> str | None:
     """Write the folder's MANIFEST and, if there is a key, MANIFEST.sig and the key's allowed_signers line.
 
     An earlier signature and timestamp are removed first, so that they never stand beside a new manifest. Without
-    an identity, the key's comment names the signer.
+    an identity, the key's comment names the signer. Return the signer, or None without a key.
 
     Raises:
         EvidenceError: a manifest can't list the folder, or the key can't sign. Then the manifest stays, unsigned.

@@ -214,8 +214,8 @@ def _check_seal(run_dir: Path, readers_signers: Path | None, identity: str | Non
         if allowed_text is None:
             if not is_plain_file(runs_signers):
                 raise BadSignature("the run names no allowed signer; name them with --allowed-signers FILE")
-            allowed_text = _read_text(runs_signers)
-        signer = _verified_signer(run_dir, _read_text(signature), allowed_text, identity)
+            allowed_text = runs_signers.read_bytes().decode()
+        signer = _verified_signer(run_dir, signature.read_bytes().decode(), allowed_text, identity)
     except (OSError, UnicodeDecodeError, BadSignature) as error:
         return _Seal(
             signed=True, signer=None, line="invalid", findings=(SealFinding("signature", SIGNATURE, str(error)),)
@@ -303,9 +303,3 @@ def _check_simulated(run_dir: Path) -> tuple[bool, list[SealFinding]]:
         text = f"{'exists' if marked else 'is missing'}, but the run says that it was {'' if said else 'not '}simulated"
         return True, [SealFinding("verdict", SIMULATED, text)]
     return said, []
-
-
-def _read_text(path: Path) -> str:
-    # newline="" keeps every byte of the signature
-    with path.open(encoding="utf-8", newline="") as stream:
-        return stream.read()

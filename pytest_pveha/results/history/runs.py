@@ -81,13 +81,7 @@ def _read_and_store(
 
 def remember(folder: Path) -> None:
     """Store a run that was just sealed, so that the next one doesn't have to read its folder."""
-    stamp_before = _stamp(folder)
-    try:
-        entry = read_folder(folder)
-    except EvidenceError:
-        return  # the next run says why
-    if stamp_before and _stamp(folder) == stamp_before:
-        HistoryStore(folder.parent).save({folder.name: (stamp_before, entry)})
+    _read_and_store([folder], HistoryStore(folder.parent), lambda done, of: None)  # the next run reports an error
 
 
 def run_folders(site: Path) -> list[Path]:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from pytest_pveha.judge.records import mapping, text
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.watched_packages import ALL_LINKS, CEPH_DAEMONS, NICS
 
 PROXMOX: Final = "Proxmox VE"
@@ -33,9 +34,7 @@ def software_of(opened: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _in_words(nodes: Mapping[str, str]) -> str:
-    by_value: dict[str, list[str]] = {}
-    for node, value in sorted(nodes.items()):
-        by_value.setdefault(value, []).append(node)
+    by_value = grouped(sorted(nodes), lambda node: nodes[node])
     if len(by_value) == 1:
         return next(iter(by_value))
     return "; ".join(f"{value} on {', '.join(names)}" for value, names in sorted(by_value.items()))

@@ -10,7 +10,7 @@ import hashlib
 import json
 import os
 import sqlite3
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
@@ -55,14 +55,12 @@ class HistoryStore:
             rows.append((folder, stamp, content, _sum(folder, stamp, content)))
         try:
             self._write(rows)
-        except sqlite3.OperationalError:
+        except (sqlite3.OperationalError, OSError):
             return  # read-only, full, or locked for too long
         except sqlite3.DatabaseError:  # damaged
             with contextlib.suppress(sqlite3.Error, OSError):
                 self._path.unlink()
                 self._write(rows)
-        except OSError:
-            return
 
     def _write(self, rows: list[tuple[str, str, str, str]]) -> None:
         """Insert the rows in one transaction. A table of another format is dropped first."""
@@ -76,11 +74,9 @@ class HistoryStore:
             database.execute(_CREATE)
             database.executemany("INSERT OR REPLACE INTO runs VALUES (?, ?, ?, ?)", rows)
 
-    @contextlib.contextmanager
-    def _open(self, mode: str) -> Iterator[sqlite3.Connection]:
+    def _open(self, mode: str) -> contextlib.closing[sqlite3.Connection]:
         address = f"{self._path.absolute().as_uri()}?mode={mode}"
-        with contextlib.closing(sqlite3.connect(address, timeout=_PATIENCE, uri=True)) as database:
-            yield database
+        return contextlib.closing(sqlite3.connect(address, timeout=_PATIENCE, uri=True))
 
 
 def _sum(folder: str, stamp: str, content: str) -> str:

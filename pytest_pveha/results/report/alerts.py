@@ -8,6 +8,7 @@ from typing import Any, Final
 from pytest_pveha.judge.stored_verdict import AlertedFault, Alerts
 from pytest_pveha.results.report import badges
 from pytest_pveha.terms import durations, words
+from pytest_pveha.terms.grouping import grouped
 
 _ORDER: Final = ("rejected", "inconclusive", "warning", "not proven", "accepted", "not applicable")
 _MOST_ROWS: Final = 100
@@ -17,12 +18,9 @@ def told(alerts: Alerts | None) -> str:
     """Return one line with the worst alert result for each kind of fault; empty if no fault needs an alert."""
     if alerts is None:
         return ""
-    kinds: dict[str, list[AlertedFault]] = {}
-    for fault in _worst_first(alerts):
-        if fault.verdict != "not applicable":
-            kinds.setdefault(_kind(fault), []).append(fault)
+    needed = [fault for fault in _worst_first(alerts) if fault.verdict != "not applicable"]
     results = []
-    for kind, faults in kinds.items():
+    for kind, faults in grouped(needed, _kind).items():
         among = f", the worst of {len(faults)}" if len(faults) > 1 else ""
         results.append(f"{kind}: {faults[0].result}{among}")
     if not results:

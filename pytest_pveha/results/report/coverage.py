@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from pytest_pveha.judge.stored_verdict import CoverageCell, CoverageMap
+from pytest_pveha.terms.grouping import grouped
 
 DAY = 86400
 
@@ -24,19 +25,12 @@ class CoverageRow:
     @property
     def name(self) -> str:
         """The fault, with the role if there is one."""
-        return name(self.fault, self.role)
-
-
-def name(fault: str, role: str) -> str:
-    """Return the fault, with the role if there is one."""
-    return f"{fault} as {role}" if role else fault
+        return f"{self.fault} as {self.role}" if self.role else self.fault
 
 
 def rows(coverage: CoverageMap) -> list[CoverageRow]:
     """Return the faults that some run has tried, in the map's order. The others belong to further tests."""
-    groups: dict[tuple[str, str], list[CoverageCell]] = {}
-    for cell in coverage.cells:
-        groups.setdefault((cell.fault, cell.role), []).append(cell)
+    groups = grouped(coverage.cells, lambda cell: (cell.fault, cell.role))
     tried = []
     for (fault, role), cells in groups.items():
         if any(cell.proven or cell.here for cell in cells):  # ``here``: this run has tried it

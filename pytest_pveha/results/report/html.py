@@ -54,6 +54,7 @@ from pytest_pveha.results.report.trend_chart import trend_chart
 from pytest_pveha.results.report.watched_update import steps, updated_nodes
 from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.counts import counted
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.left_out import UNASKED
 from pytest_pveha.terms.lists import abridged
 from pytest_pveha.terms.verdicts import GATE, RUN, is_test
@@ -285,9 +286,7 @@ def _with_observations(test: JudgedTest, timeline: TestTimeline | None) -> Judge
 
 
 def _versions(of_nodes: Mapping[str, str]) -> str:
-    nodes_with: dict[str, list[str]] = {}
-    for node, version in sorted(of_nodes.items()):
-        nodes_with.setdefault(version, []).append(node)
+    nodes_with = grouped(sorted(of_nodes), lambda node: of_nodes[node])
     return "; ".join(f"{version} on {abridged(nodes, _MOST_NAMES)}" for version, nodes in nodes_with.items())
 
 

@@ -17,6 +17,7 @@ from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.left_out import NOT_DUE
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.purposes import SCOPE_MEANINGS
@@ -261,7 +262,7 @@ class PlanPage:
         """Yield how many tests run and how many don't, and how long they take."""
         document, running = self.document, self._running
         scope = "only what is due" if _has_only_due(document) else SCOPE_MEANINGS[document.scope]
-        breaking = f"{_count(len(running))} would break something ({scope})"
+        breaking = f"{counted(len(running), 'test')} would break something ({scope})"
         if self.expected:
             yield breaking
             yield f"estimate: {self.expected}"
@@ -295,7 +296,9 @@ class PlanPage:
             return
         if self.refusals and cut is not Cut.NOTHING:  # in detail, each test has its own
             reasons = Counter(chain(*self.refusals.values()))
-            yield from _first_of([f"REFUSED for {_count(count)}: {why}" for why, count in reasons.most_common()], cut)
+            yield from _first_of(
+                [f"REFUSED for {counted(count, 'test')}: {why}" for why, count in reasons.most_common()], cut
+            )
         if self.approval:
             yield f"second signature: REFUSED: {self.approval}"
         elif self.approval is not None:
@@ -407,13 +410,10 @@ def _left_out_in_short(document: RunPlan, cut: Cut) -> Iterator[str]:
         yield f"other tests: {', '.join(counts)}"
     if cut >= Cut.REMARKS:
         return
-    unprovable: dict[str, list[str]] = {}
-    for row in document.unprovable:
-        unprovable.setdefault(row.reason, []).append(row.id)
-    for reason, tests in unprovable.items():
+    for reason, rows in grouped(document.unprovable, lambda row: row.reason).items():
         yield f"{_UNPROVEN}: {reason}"
         if cut < Cut.REPEATS:
-            yield f"  tests: {_names(tests)}"
+            yield f"  tests: {_names([row.id for row in rows])}"
 
 
 def not_granted(rows: Sequence[LeftOutTest]) -> Iterator[str]:
@@ -471,10 +471,7 @@ def _predicted_outcomes(
 
 
 def _by_code(findings: Sequence[Finding]) -> list[list[Finding]]:
-    groups: dict[str, list[Finding]] = {}
-    for finding in findings:
-        groups.setdefault(finding.code, []).append(finding)
-    return list(groups.values())
+    return list(grouped(findings, lambda finding: finding.code).values())
 
 
 def _tests_with(code: str, findings_by_test: Mapping[str, Sequence[Finding]], total: int) -> str:
@@ -516,10 +513,6 @@ def _word_for(reason: RunObstacle) -> str:
 def _names(tests: Sequence[str]) -> str:
     """Return the tests as ``-k`` takes them: without their files."""
     return ", ".join(without_file(test) for test in tests)
-
-
-def _count(tests: int) -> str:
-    return f"{tests} test{'' if tests == 1 else 's'}"
 
 
 # --- each test in detail
@@ -628,7 +621,8 @@ def _hindered(
     if any(reason.blocks for reason in trouble) or site_refuses_all:
         return "REFUSED now: the consent grants it, and the cluster is not ready for it; nothing was touched"
     if foreseen_trouble := _foreseen(decisions):
-        return f"NOT ALL CLEAR: of {_count(count)}, {foreseen_trouble}; the others are granted; nothing was touched"
+        tests = counted(count, "test")
+        return f"NOT ALL CLEAR: of {tests}, {foreseen_trouble}; the others are granted; nothing was touched"
     return None
 
 

@@ -21,6 +21,7 @@ from pytest_pveha.judge.timeline import ChartedFault, TestTimeline
 from pytest_pveha.results.report import margins, results, svg
 from pytest_pveha.results.report.badges import WORST_FIRST, Badge, of_test, worst
 from pytest_pveha.terms import words
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.lists import abridged
 from pytest_pveha.terms.pytest_ids import without_target
 
@@ -103,9 +104,7 @@ class ScenarioTable:
 
 def by_function(tests: Iterable[JudgedTest]) -> dict[str, list[JudgedTest]]:
     """Return the tests of each test function, the worst first."""
-    groups: dict[str, list[JudgedTest]] = {}
-    for test in tests:
-        groups.setdefault(without_target(test.id), []).append(test)
+    groups = grouped(tests, lambda test: without_target(test.id))
     return {name: sorted(group, key=_badness, reverse=True) for name, group in groups.items()}
 
 
@@ -122,7 +121,7 @@ def table(
         anchors: the places of single tests' details, by the test's id.
         names: the names that people use for guests, by id.
     """
-    faults_by_test = {test.id: _broken(timelines.get(test.id)) for test in tests}
+    faults_by_test = {test.id: timelines[test.id].broken if test.id in timelines else () for test in tests}
     hit_nodes: set[str] = set()
     for faults in faults_by_test.values():
         hit_nodes.update(_nodes(faults))
@@ -219,10 +218,6 @@ def _margin(claim: Claim | None, names: Mapping[str, str]) -> Margin | None:
     if claim.subject != "cluster":
         about += f" of {results.subject_name(claim, names)}"
     return Margin(drawing, claim.figure, claim.objective_text, about)
-
-
-def _broken(timeline: TestTimeline | None) -> tuple[ChartedFault, ...]:
-    return () if timeline is None else timeline.broken
 
 
 def _hit(broken: Sequence[ChartedFault]) -> list[str]:

@@ -17,6 +17,7 @@ from pytest_pveha.results.report import badges, forecasts, margins, means, rebui
 from pytest_pveha.results.report.paths import matrix
 from pytest_pveha.results.report.timeline import AnswerGap, gaps, worst_probes
 from pytest_pveha.terms import durations, words
+from pytest_pveha.terms.grouping import grouped
 
 _ANSWERING: Final = "application"
 """The phase at whose begin everything that was watched answers again."""
@@ -107,9 +108,6 @@ class _Test:
             "paths": matrix(timeline.paths) if timeline else None,
         }
 
-    def _name(self, subject: str) -> str:
-        return self._names.get(subject, subject)
-
     def _time_origin(self) -> str:
         return "the fault" if self._timeline is None or self._timeline.has_fault else "the beginning of the test"
 
@@ -129,10 +127,8 @@ class _Test:
 
     def _claims_charts(self) -> list[dict[str, Any]]:
         """Return a chart for each measure in seconds. Each has its own axis."""
-        by_measure: dict[str, list[Claim]] = {}
-        for claim in self._test.claims:
-            if claim.unit == "s" and claim.low is not None and not _only_reported(claim):
-                by_measure.setdefault(claim.measure, []).append(claim)
+        timed = [claim for claim in self._test.claims if claim.unit == "s" and claim.low is not None]
+        by_measure = grouped((claim for claim in timed if not _only_reported(claim)), lambda claim: claim.measure)
         return [self._claims_chart(number, claims) for number, claims in enumerate(by_measure.values(), start=1)]
 
     def _claims_chart(self, number: int, claims: Sequence[Claim]) -> dict[str, Any]:
@@ -221,7 +217,8 @@ class _Test:
     def _lane_name(self, probe: ProbeTimeline) -> str:
         probes = self._timeline.probes if self._timeline else ()
         several = sum(other.subject == probe.subject for other in probes) > 1
-        name = self._name(words.clean(probe.subject))
+        subject = words.clean(probe.subject)
+        name = self._names.get(subject, subject)
         return f"{name} {words.clean(probe.what or probe.probe)}" if several else name
 
     def _outages(self) -> list[_OutageRow]:

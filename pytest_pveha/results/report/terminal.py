@@ -18,6 +18,7 @@ from pytest_pveha.results.report.warnings import main_warnings, warnings
 from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.completeness import NextStep
 from pytest_pveha.terms.finding import some
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.pytest_ids import target_of
 
@@ -232,9 +233,7 @@ def _simulated(verdict: Verdict) -> str:
 
 def _each_kind(repairs: Sequence[str]) -> str:
     """Return one repair of each kind, the rarest first: dozens of guests that go home must not hide another repair."""
-    kinds: dict[str, list[str]] = {}
-    for repair in repairs:
-        kinds.setdefault(words.without_numbers(repair), []).append(repair)
+    kinds = grouped(repairs, words.without_numbers)
     shown = sorted(kinds.values(), key=len)[:_REPAIRED]
     texts = []
     for first, *others in shown:

@@ -11,6 +11,7 @@ from pytest_pveha.judge.classic import ClassicOutcome
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest, Phase
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.terms import words
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.verdicts import Outcome
 
 Json = Mapping[str, Any]
@@ -32,9 +33,7 @@ def worst_claims(claims: Iterable[Claim]) -> list[tuple[Claim, int]]:
     The worst one is furthest past its objective, or nearest to it. One without an end or a value is worse than any
     number.
     """
-    by_measure: dict[str, list[Claim]] = {}
-    for claim in claims:
-        by_measure.setdefault(claim.measure, []).append(claim)
+    by_measure = grouped(claims, lambda claim: claim.measure)
     return [(max(group, key=lambda claim: claim.strain), len(group)) for group in by_measure.values()]
 
 

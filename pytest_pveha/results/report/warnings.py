@@ -9,6 +9,7 @@ from typing import NamedTuple
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.terms import words
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.verdicts import GATE
 
 _MAIN = 3
@@ -49,9 +50,7 @@ def warnings(verdict: Verdict, names: Mapping[str, str]) -> list[WarningGroup]:
     found = []
     for test in verdict.tests:
         found += [_Warned(test.id, finding) for finding in test.warnings]
-    by_code: dict[str, list[_Warned]] = {}
-    for warned in sorted(found, key=_rank):
-        by_code.setdefault(warned.finding.code, []).append(warned)
+    by_code = grouped(sorted(found, key=_rank), lambda warned: warned.finding.code)
     return [_group(code, same, names) for code, same in by_code.items()]
 
 

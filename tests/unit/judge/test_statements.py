@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ast
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path as File
 from typing import Any
 
@@ -14,6 +14,7 @@ from pytest_pveha.cli.named_tests import suite_tests
 from pytest_pveha.judge.records import FaultRecord, RunFacts, TestFacts
 from pytest_pveha.judge.rules import SINCE
 from pytest_pveha.judge.statements import REQUIREMENTS, Requirement, answers, is_named
+from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import JudgedStatement, ListedResult
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.kinds import ClaimLine, GateCheck, HistoryLine, PathLine, RunOpen
@@ -46,16 +47,11 @@ def test_every_question_is_asked_once() -> None:
     assert len({one.id for one in REQUIREMENTS}) == len({one.question for one in REQUIREMENTS}) == len(REQUIREMENTS)
 
 
-@dataclass(frozen=True)
-class Had:
+def had(
+    test: str, verdict: str, reason: str = "so it was", findings: tuple[Finding, ...] = (), means: tuple[str, ...] = ()
+) -> JudgedTest:
     """A test with its verdict."""
-
-    id: str
-    verdict: str
-    reason: str = "so it was"
-    findings: tuple[Finding, ...] = ()
-    means: tuple[str, ...] = ()
-    claims: tuple[()] = ()
+    return JudgedTest(test, verdict=verdict, reason=reason, findings=findings, means=means)
 
 
 ONE = "suites/a/test_x.py::test_one"
@@ -64,7 +60,7 @@ WHOLE = Requirement("x", "Does x hold?", ("a/test_x.py",))
 BOTH = Requirement("x", "Does x hold?", ("a/test_x.py::test_one", "a/test_x.py::test_two"))
 
 
-def asked(one: Requirement, *tests: Had, facts: RunFacts | None = None) -> JudgedStatement:
+def asked(one: Requirement, *tests: JudgedTest, facts: RunFacts | None = None) -> JudgedStatement:
     """The answer to that one question."""
     (answer,) = answers(tests, facts or RunFacts(), (one,))
     return answer
@@ -89,7 +85,7 @@ def asked(one: Requirement, *tests: Had, facts: RunFacts | None = None) -> Judge
 )
 def test_the_worst_counts(verdicts: Sequence[str], answer: str) -> None:
     """Nothing is accepted without an accepted test, and nothing hides a worse one."""
-    found = asked(WHOLE, *(Had(f"{ONE}[{number}]", verdict) for number, verdict in enumerate(verdicts)))
+    found = asked(WHOLE, *(had(f"{ONE}[{number}]", verdict) for number, verdict in enumerate(verdicts)))
     assert found.verdict == answer
     assert len(found.tests) == len(verdicts)
     assert found.reason
@@ -102,24 +98,24 @@ def test_the_worst_counts(verdicts: Sequence[str], answer: str) -> None:
 def test_a_question_says_what_the_design_rules_out(other: str, answer: str) -> None:
     """A test that the site isn't built for never leaves its question accepted."""
     why = left_out.RULED_OUT(why="one link")
-    found = asked(WHOLE, Had(ONE, "not applicable", findings=(why,)), Had(TWO, other))
+    found = asked(WHOLE, had(ONE, "not applicable", findings=(why,)), had(TWO, other))
     assert found.verdict == answer
     assert (why.text in found.reason) == (answer != "rejected")
 
 
 def test_each_named_test_must_have_been_in_the_run() -> None:
     """One of two is not enough, whatever the other would have said; nor is one of which a part was left out."""
-    assert asked(BOTH, Had(ONE, "accepted")).verdict == "not proven"
-    assert asked(BOTH, Had(ONE, "not applicable")).verdict == "not proven"
-    assert "a/test_x.py::test_two was not part of this run" in asked(BOTH, Had(ONE, "accepted")).reason
-    assert asked(BOTH, Had(ONE, "accepted"), Had(TWO, "accepted")).verdict == "accepted"
+    assert asked(BOTH, had(ONE, "accepted")).verdict == "not proven"
+    assert asked(BOTH, had(ONE, "not applicable")).verdict == "not proven"
+    assert "a/test_x.py::test_two was not part of this run" in asked(BOTH, had(ONE, "accepted")).reason
+    assert asked(BOTH, had(ONE, "accepted"), had(TWO, "accepted")).verdict == "accepted"
     open_line = RunOpen.from_json({"not_selected": [{"id": f"{ONE}[b]", "reason": "left out"}]})
-    assert asked(WHOLE, Had(f"{ONE}[a]", "accepted"), facts=RunFacts(open=open_line)).verdict == "not proven"
+    assert asked(WHOLE, had(f"{ONE}[a]", "accepted"), facts=RunFacts(open=open_line)).verdict == "not proven"
     looks = RunOpen.from_json({"not_asked": [{"id": TWO, "reason": "it only looks"}]})
-    assert asked(WHOLE, Had(ONE, "accepted"), facts=RunFacts(open=looks)).verdict == "not proven"
+    assert asked(WHOLE, had(ONE, "accepted"), facts=RunFacts(open=looks)).verdict == "not proven"
     assert (
         "was not part of this run: it only looks"
-        in asked(BOTH, Had(ONE, "accepted"), facts=RunFacts(open=looks)).reason
+        in asked(BOTH, had(ONE, "accepted"), facts=RunFacts(open=looks)).reason
     )
 
 
@@ -149,7 +145,7 @@ def tried(
     opened = RunOpen.from_json({"rules": rules, "not_selected": left_out})
     history = {"earlier": {"proofs": list(earlier)}}
     facts = RunFacts(open=opened, tests=tests, found=found, history=HistoryLine.from_json(history))
-    return asked(one, *(Had(name, "accepted") for name in tests), facts=facts)
+    return asked(one, *(had(name, "accepted") for name in tests), facts=facts)
 
 
 def proof(subject: str, test: str = ONE) -> dict[str, str]:
@@ -202,7 +198,7 @@ def test_another_test_can_show_the_same_of_a_node(verdict: str, answer: str) -> 
         },
         found={"nodes": dict.fromkeys(("pve1", "pve2"), "online")},
     )
-    tests = Had(ONE, "accepted"), Had(other, verdict)
+    tests = had(ONE, "accepted"), had(other, verdict)
     assert asked(replace(EACH_NODE, shown_by="starved_for"), *tests, facts=facts).verdict == answer
     assert asked(EACH_NODE, *tests, facts=facts).verdict == "not proven"
 
@@ -211,7 +207,7 @@ def test_another_test_can_show_the_same_of_a_node(verdict: str, answer: str) -> 
 def test_what_the_scope_covering_does_not_need_is_not_missed(reason: Code, answer: str) -> None:
     """Any other test that was left out is."""
     opened = RunOpen.from_json({"not_asked": [left_out.row(f"{ONE}[other-4]", "", reason())]})
-    assert asked(WHOLE, Had(f"{ONE}[other-1]", "accepted"), facts=RunFacts(open=opened)).verdict == answer
+    assert asked(WHOLE, had(f"{ONE}[other-1]", "accepted"), facts=RunFacts(open=opened)).verdict == answer
 
 
 def test_a_fault_that_was_not_made_is_no_result() -> None:
@@ -220,7 +216,7 @@ def test_a_fault_that_was_not_made_is_no_result() -> None:
         fault = FaultRecord("broken-1", "Broken", {}, ONE, of=("pve1",), **changes)  # type: ignore[arg-type]
         opened = RunOpen.from_json({"rules": RULES})
         facts = RunFacts(open=opened, tests={ONE: TestFacts(ONE, faults=[fault])}, found={"nodes": {"pve1": "online"}})
-        assert asked(EACH_NODE, Had(ONE, "accepted"), facts=facts).verdict == "not proven"
+        assert asked(EACH_NODE, had(ONE, "accepted"), facts=facts).verdict == "not proven"
 
 
 def test_older_journals_are_judged_as_before() -> None:
@@ -243,7 +239,7 @@ def test_every_fence_path_of_the_cluster_counts() -> None:
         cuts = TestFacts(cut, faults=[FaultRecord("f", "F", {}, "t", before=1, of=victims)])
         found = {"nodes": dict.fromkeys(nodes, "online")}
         facts = RunFacts(open=opened, tests={survey: TestFacts(survey, paths=paths), cut: cuts}, found=found)
-        assert asked(fence, Had(survey, "accepted"), Had(cut, "accepted"), facts=facts).verdict == verdict
+        assert asked(fence, had(survey, "accepted"), had(cut, "accepted"), facts=facts).verdict == verdict
 
 
 def test_the_answers_come_from_the_journal_alone() -> None:
@@ -266,7 +262,7 @@ def test_every_test_of_the_suites_answers_a_question() -> None:
 def test_a_warning_is_no_yes() -> None:
     """A test that only warns of a missing runbook is accepted, but the question about the runbook is not."""
     warning = Code("runbook", "there is no runbook", "Write one", "warning")()
-    assert asked(WHOLE, Had(ONE, "accepted", findings=(warning,))).verdict == "warning"
+    assert asked(WHOLE, had(ONE, "accepted", findings=(warning,))).verdict == "warning"
 
 
 (READY,) = (one for one in REQUIREMENTS if one.id == "ready")
@@ -284,11 +280,11 @@ def test_a_warning_is_no_yes() -> None:
 def test_the_gate_answers_whether_the_site_is_ready_if_it_asked_all(gate: str, others: list[str], answer: str) -> None:
     """The gates of earlier versions asked only the checks that block."""
     facts = RunFacts(other_checks=[GateCheck("capacity", "All fit", each) for each in others])
-    assert asked(READY, Had("gate", gate), facts=facts).verdict == answer
+    assert asked(READY, had("gate", gate), facts=facts).verdict == answer
 
 
 def test_some_readiness_tests_do_not_answer_whether_the_site_is_ready() -> None:
-    tests = [Had(f"suites/{path}::test_a[one]", "accepted") for path in READY.tests]
+    tests = [had(f"suites/{path}::test_a[one]", "accepted") for path in READY.tests]
     assert asked(READY, *tests).verdict == "accepted"
     assert asked(READY, *tests[1:]).verdict == "not proven"
     left_out = [{"id": f"suites/{READY.tests[0]}::test_a[capacity]", "reason": "-k"}]
@@ -299,14 +295,14 @@ def test_some_readiness_tests_do_not_answer_whether_the_site_is_ready() -> None:
 
 def test_a_watchdog_that_fired_is_no_configuration() -> None:
     facts = RunFacts(other_checks=[GateCheck("capacity", "All fit", "yes")])
-    fired = Had(f"suites/{READY.but[0]}", "rejected")
-    assert asked(READY, Had("gate", "accepted"), fired, facts=facts).verdict == "accepted"
+    fired = had(f"suites/{READY.but[0]}", "rejected")
+    assert asked(READY, had("gate", "accepted"), fired, facts=facts).verdict == "accepted"
 
 
 @pytest.mark.parametrize(("means", "answer"), [("pdu", "accepted"), ("bmc", "not proven"), ("isolation", "not proven")])
 def test_a_power_loss_at_the_outlet_is_a_physical_power_cut(means: str, answer: str) -> None:
     tests = [
-        Had("suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]", "accepted", means=(means,)),
-        Had("suites/stretched/test_switch_loss.py::test_feed_loss", "not applicable"),
+        had("suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]", "accepted", means=(means,)),
+        had("suites/stretched/test_switch_loss.py::test_feed_loss", "not applicable"),
     ]
     assert {one.id: one.verdict for one in answers(tests, RunFacts())}["physical-power-cut"] == answer
