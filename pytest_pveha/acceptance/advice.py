@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from pytest_pveha.acceptance.completeness import completeness
+from pytest_pveha.acceptance.attestation import completeness
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.next_runs import NextCommands, steps
 from pytest_pveha.acceptance.open_run import open_run

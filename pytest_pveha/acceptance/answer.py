@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from math import ceil
 
-from pytest_pveha.acceptance.completeness import criteria
+from pytest_pveha.acceptance.attestation import criteria
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.logbook.kinds import Timed

@@ -1,4 +1,4 @@
-"""The sentences above the signatures: the verdict, versions, what other proofs stand in, and until when they hold."""
+"""A site's status as records and runs store it, with the sentences above the signatures."""
 
 from __future__ import annotations
 
@@ -12,28 +12,59 @@ from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory.power import controls
 from pytest_pveha.results.history.software import PROXMOX
 from pytest_pveha.terms import words
-from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, Kind, State
+from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.watched_packages import Proofs
 
 
+def criteria(status: Status) -> tuple[AcceptanceCriterion, ...]:
+    return tuple(
+        AcceptanceCriterion(needed.kind, needed.id, needed.name, needed.state, needed.explanation)
+        for needed in status.requirements
+    )
+
+
+def completeness(status: Status) -> Completeness:
+    """Return the requirements with the attestation. ``advice.py`` adds the next steps."""
+    attest = attestation if status.evidence.inventory.model.standby is None else _of_standby
+    until = status.until.isoformat() if status.until else None
+    return Completeness(criteria(status), (), attest(status), until)
+
+
 def attestation(status: Status) -> str:
     """Return the sentences above the signatures. They refer to page one, and add only what that doesn't say."""
-    cluster, versions = cluster_of(status.evidence), _versions(status)
+    cluster, versions = _cluster_of(status.evidence), _versions(status)
     if status.having(State.FAILED):
         return f"I attest that {cluster} is not accepted. {versions}"
     if status.is_complete:
         accepted = f"I attest that {cluster} is accepted, with the results and limits on this page."
-        return words.joined(accepted, versions, *_not_seen(status), *closing(status))
+        return words.joined(accepted, versions, *_not_seen(status), *_closing(status))
     return words.joined(f"I attest that the acceptance of {cluster} is not complete.", versions, *_not_seen(status))
 
 
-def cluster_of(site: Evidence) -> str:
+def _of_standby(status: Status) -> str:
+    """Return the sentences above the signatures of a standby's record."""
+    standby, cluster = status.evidence.inventory.model.standby, _cluster_of(status.evidence)
+    assert standby is not None
+    if status.having(State.FAILED):
+        return f"I attest that {cluster} is not accepted as the standby for {standby.first_site}."
+    guests = f"{len(status.having(State.PROVEN))} of {counted(len(standby.guests), 'guest')}"
+    shown = f"It has restored {guests} of {standby.first_site} within the RTO and RPO."
+    if not status.is_complete:
+        return f"I attest that the acceptance of {cluster} is not complete. {shown}"
+    first = f"I attest that {cluster} is accepted as the standby for {standby.first_site}."
+    return words.joined(
+        first, shown, "The sync's delay, DNS, routing and the way back are not proven.", *_closing(status)
+    )
+
+
+def _cluster_of(site: Evidence) -> str:
     name = site.inventory.model.cluster.name
     return f"the simulated cluster {name}" if site.inventory.simulated else f"the cluster {name}"
 
 
-def closing(status: Status) -> Iterator[str]:
+def _closing(status: Status) -> Iterator[str]:
     """Yield the last sentences of a complete acceptance."""
     if excepted := [requirement.label for requirement in status.having(State.EXCEPTED)]:
         yield f"I accept {listed(excepted, len(excepted))} without proof."

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from pytest_pveha.acceptance.answer import owners_answer
-from pytest_pveha.acceptance.completeness import criteria
+from pytest_pveha.acceptance.attestation import criteria
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.open_run import open_run
 from pytest_pveha.acceptance.sealed_runs import SourceRun

@@ -8,8 +8,8 @@ from dataclasses import replace
 from pytest_pveha import __version__
 from pytest_pveha.acceptance import rows, standby
 from pytest_pveha.acceptance.answer import owners_answer
+from pytest_pveha.acceptance.attestation import completeness
 from pytest_pveha.acceptance.changes import differences
-from pytest_pveha.acceptance.completeness import completeness
 from pytest_pveha.acceptance.concessions import lowered, relaxed
 from pytest_pveha.acceptance.model import Proof, Requirement, Status, worst_first
 from pytest_pveha.acceptance.proving import cables

@@ -1,20 +1,17 @@
-"""A standby's part of the record: its rows, its headline and its attestation."""
+"""A standby's part of the record: its rows and its headline."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Final
 
-from pytest_pveha.acceptance.attestation import closing, cluster_of
-from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.proving.standby_guests import newest_drill
 from pytest_pveha.acceptance.rows import Record, StandbyGuest, Takeovers, stamp
 from pytest_pveha.acceptance.takeovers import GuestInDrill, guest_in_drill
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.logbook.kinds import TakeoverTurn
-from pytest_pveha.terms import words
-from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.counts import counted
 
 UNPROVEN: Final = (
@@ -25,22 +22,6 @@ TITLE: Final = "Guests that the standby takes over, in the runbook's order"
 COLUMNS: Final = {
     "Guest": 13, "Result": 12, "Worst loss (RPO)": 16, "Back after (RTO)": 16, "Checked": 30, "Date and run": 13,
 }  # fmt: skip
-
-
-def attestation(status: Status) -> str:
-    """Return the sentences above the signatures."""
-    standby, cluster = status.evidence.inventory.model.standby, cluster_of(status.evidence)
-    assert standby is not None
-    if status.having(State.FAILED):
-        return f"I attest that {cluster} is not accepted as the standby for {standby.first_site}."
-    guests = f"{len(status.having(State.PROVEN))} of {counted(len(standby.guests), 'guest')}"
-    shown = f"It has restored {guests} of {standby.first_site} within the RTO and RPO."
-    if not status.is_complete:
-        return f"I attest that the acceptance of {cluster} is not complete. {shown}"
-    first = f"I attest that {cluster} is accepted as the standby for {standby.first_site}."
-    return words.joined(
-        first, shown, "The sync's delay, DNS, routing and the way back are not proven.", *closing(status)
-    )
 
 
 def takeovers(site: Evidence) -> Takeovers:

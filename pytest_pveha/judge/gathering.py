@@ -320,13 +320,11 @@ def _add_test_line(facts: RunFacts, line: Line, model: type[LineData]) -> None:
         if model in _COUNT_IF_DAMAGED:
             _add_step(test, model.from_json(line.data), line.mono)
         return
-    was_observation = _add_observation(test, data)
-    if not was_observation:
-        _add_step(test, data, line.mono)
+    _add_intact(test, data, line.mono)
 
 
-def _add_observation(test: TestFacts, data: LineData) -> bool:
-    """Add an observation of the site to the test's facts. Return False if the line is no observation."""
+def _add_intact(test: TestFacts, data: LineData, mono: int) -> None:
+    """Add an intact line to the test's facts: an observation of the site, or else one of its own steps."""
     match data:
         case Seen():
             test.seen.append(data)
@@ -366,8 +364,7 @@ def _add_observation(test: TestFacts, data: LineData) -> bool:
             test.task_seconds = list(data.took)
             test.failed_migrations = list(data.failed_migrations)
         case _:
-            return False
-    return True
+            _add_step(test, data, mono)
 
 
 def _add_step(test: TestFacts, data: LineData, mono: int) -> None:

@@ -94,7 +94,7 @@ def _moments(test: TestFacts) -> dict[str, _Moment | None]:
         "node unknown": last_to_change(node_states, lambda seen: seen.new == "unknown" and seen.old != "fence"),
         "fence": last_to_change(node_states, lambda seen: seen.new == "fence"),
         "acknowledged": _latest(_acknowledged(test, node, begin) for node in victims),
-        "recovery": last_to_change(services, lambda seen: _state(seen.new) == "recovery"),
+        "recovery": last_to_change(services, lambda seen: Placement.of(seen.new).state == "recovery"),
         "start": last_to_change(managed, lambda seen: _placed(seen, victims)),
         "running": _latest(_started(test, name.removeprefix("service/"), begin, victims) for name in services),
         "agent": last_to_change(_names(test, "agent/"), lambda seen: seen.new in ("yes", "up", "good")),
@@ -146,7 +146,8 @@ def _first(seen: Iterable[Seen], fits: Callable[[Seen], bool]) -> _Moment | None
         return None
     # several sources may have seen that same change; the one with the narrowest bounds wins
     same = [change for change in changes if change.low <= changes[0].high]
-    return _moment(min(same, key=lambda change: (change.high - change.low, change.high, change.source)))
+    most_exact = min(same, key=lambda change: (change.high - change.low, change.high, change.source))
+    return _Moment(most_exact.low, most_exact.high, most_exact.source)
 
 
 def _latest(moments: Iterable[_Moment | None]) -> _Moment | None:
@@ -162,14 +163,6 @@ def _acknowledged(test: TestFacts, node: str, begin: int) -> _Moment | None:
         return logged
     states = _since(test, f"node_status/{node}", begin)
     return _first(states, lambda change: (change.old, change.new) == ("fence", "unknown"))
-
-
-def _moment(seen: Seen) -> _Moment:
-    return _Moment(seen.low, seen.high, seen.source)
-
-
-def _state(value: str) -> str:
-    return Placement.of(value).state
 
 
 def _was_on(seen: Seen, victims: Sequence[str]) -> bool:
@@ -209,7 +202,9 @@ def reassigned(test: TestFacts, subject: str) -> Reassignment | None:
     placed = _first(changes, lambda seen: _placed(seen, victims))
     if not lost_node or placed is None or _was_left_to_people(test, f"service/{subject}", begin):
         return None
-    was_moved = any(_state(seen.new) in ("migrate", "relocate") for seen in changes if seen.high <= placed.high)
+    was_moved = any(
+        Placement.of(seen.new).state in ("migrate", "relocate") for seen in changes if seen.high <= placed.high
+    )
     return None if was_moved else Reassignment(lost_node, placed.high)
 
 

@@ -13,14 +13,12 @@ def spent(facts: RunFacts) -> TimeSpent | None:
     """Return how the run's time was spent; None if the journal doesn't say it or the run broke nothing."""
     if facts.first is None or facts.close is None or facts.closing is None or not facts.faults:
         return None
-    waited, watched = facts.close.waited, facts.close.watched
-    if waited is None or watched is None or min(waited, watched) < 0:
+    waited_ns, watched_ns = facts.close.waited, facts.close.watched
+    if waited_ns is None or watched_ns is None or min(waited_ns, watched_ns) < 0:
         return None
-    return _shares((facts.closing.mono - facts.first.mono) / SECOND, waited / SECOND, watched / SECOND)
-
-
-def _shares(whole: float, waited: float, watched: float) -> TimeSpent:
-    """Return these seconds rounded, with what the tool added."""
+    whole = (facts.closing.mono - facts.first.mono) / SECOND
+    waited = waited_ns / SECOND
+    watched = watched_ns / SECOND
     needed = waited + watched
     added = max(0.0, whole - waited - watched)
     return TimeSpent(

@@ -14,7 +14,7 @@ from datetime import datetime, timedelta
 from typing import Final
 
 from pytest_pveha.judge import guest_history as history
-from pytest_pveha.judge.intervals import Span, changes, touches
+from pytest_pveha.judge.intervals import changes, touches
 from pytest_pveha.judge.measured import Measured, between
 from pytest_pveha.judge.outages import outages_of
 from pytest_pveha.judge.records import SECOND, RunFacts, TestFacts
@@ -157,17 +157,13 @@ def _moves_without_task(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> I
     current_node, there_since = Placement.of(test.scene.guest(sid).was).node, 0
     for start in _starts(test, sid):
         node = history.node_of(start)
-        if touches(start.span, [_span(task) for task in failed if task.node != node]):
+        if touches(start.span, [(task.begin, task.end) for task in failed if task.node != node]):
             continue  # the process only waited for a migration that failed
         # the migrations since its last start that may explain this one
         migration_ends = [task.end for task in succeeded if there_since < task.end and task.begin <= start.high]
         if current_node and node != current_node and not migration_ends:
             yield GuestMove(sid, start.high, current_node, node, "no task")
         current_node, there_since = node, max([start.high, *migration_ends])
-
-
-def _span(task: TaskRecord) -> Span:
-    return task.begin, task.end
 
 
 def _starts(test: TestFacts, sid: str) -> list[Seen]:

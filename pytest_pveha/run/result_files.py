@@ -24,8 +24,7 @@ from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.logbook.private import private_file
 from pytest_pveha.logbook.unsealed import UnsealedRun, UnsealedRuns
 from pytest_pveha.results.comparison.baseline import choose
-from pytest_pveha.results.comparison.comparison import compared
-from pytest_pveha.results.comparison.trend import trend
+from pytest_pveha.results.comparison.comparison import between, trend
 from pytest_pveha.results.history import History, HistoryEntry, remember
 from pytest_pveha.results.history.entry import entry
 from pytest_pveha.results.report import files, junit
@@ -199,7 +198,8 @@ class ResultFiles:
         if not this_run.samples:
             return None
         comparable_runs = [other for other in run.asked.history.entries if other.watched == this_run.watched]
-        comparison = compared(run.folder, this_run, self._baseline, comparable_runs)
+        baseline_folder = run.folder.parent / self._baseline.folder
+        comparison = between(run.folder, this_run, baseline_folder, self._baseline, comparable_runs)
         return comparison.to_json() | {"trend": trend(run.folder.parent, comparable_runs, this_run)}
 
     def seal(self, run: Run) -> list[str]:

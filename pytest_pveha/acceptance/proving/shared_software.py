@@ -27,7 +27,7 @@ class Loss(NamedTuple):
 
     @property
     def versions(self) -> NodeVersions:
-        return _found_on(self.node, self.result.run)
+        return self.result.run.versions.of_node(self.node)
 
 
 @dataclass(frozen=True)
@@ -99,7 +99,7 @@ class SharedSoftware:
     @cached_property
     def tried_in(self) -> SourceRun | None:
         for run in reversed(self.site.fresh_runs):
-            if self.node in run.entry.healthy_nodes and _found_on(self.node, run).has_software_of(self._now):
+            if self.node in run.entry.healthy_nodes and run.versions.of_node(self.node).has_software_of(self._now):
                 return run
         return None
 
@@ -119,10 +119,6 @@ class SharedSoftware:
                 elif node not in unpassed and not self.site.why_own_proof_ended(node, run):
                     losses += [Loss(node, result) for result in run.results if is_loss(result, node)]
         return losses
-
-
-def _found_on(node: str, run: SourceRun) -> NodeVersions:
-    return run.versions.of_node(node)
 
 
 def shared_software(site: Evidence, node: str) -> SharedSoftware | None:

@@ -689,13 +689,8 @@ def _checks(test: TestFacts, subject: str) -> Sequence[LedgerCheck]:
 
 
 def _events(test: TestFacts, subject: str, event: str, model: type[L]) -> Sequence[L]:
-    lines = test.once(("ledger",), lambda: _by_guest(test.ledger)).get((subject, event), ())
-    return [line for line in lines if isinstance(line, model)]
-
-
-def _by_guest(ledger: Iterable[LedgerLine]) -> dict[tuple[str, str], list[LedgerLine]]:
-    """Return the ledger's lines by guest and event."""
-    return grouped(ledger, lambda line: (line.guest, line.event))
+    ledger = test.once(("ledger",), lambda: grouped(test.ledger, lambda line: (line.guest, line.event)))
+    return [line for line in ledger.get((subject, event), ()) if isinstance(line, model)]
 
 
 def _why_unread(test: TestFacts, subject: str) -> str:

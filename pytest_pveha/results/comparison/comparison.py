@@ -1,18 +1,25 @@
-"""The comparison of a run with its baseline, as reports show it."""
+"""The comparison of a run with its baseline, and the trend of the last runs, as reports show them."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import json
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from pytest_pveha.results.comparison.baseline import up_to
-from pytest_pveha.results.comparison.changes import changes, opening
+from pytest_pveha.results.comparison.changes import changes, opening, updates
 from pytest_pveha.results.comparison.noise import ROUNDS, Compared, compare
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.samples import Sample
+from pytest_pveha.results.report.key_figures import figures
+from pytest_pveha.results.report.values import read_verdict
 from pytest_pveha.terms.replaced_guests import is_replaced
+
+_RUNS: Final = 10
+"""How many runs a trend has."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,16 +51,6 @@ class Comparison:
         }
 
 
-def compared(folder: Path, entry: HistoryEntry, baseline: HistoryEntry, earlier: Sequence[HistoryEntry]) -> Comparison:
-    """Compare a run with its baseline.
-
-    Args:
-        folder: the run's folder, beside which the baseline's lies.
-        earlier: the site's runs.
-    """
-    return between(folder, entry, folder.parent / baseline.folder, baseline, earlier)
-
-
 def between(
     new: Path, entry: HistoryEntry, old: Path, baseline: HistoryEntry, earlier: Sequence[HistoryEntry]
 ) -> Comparison:
@@ -78,3 +75,27 @@ def _samples(run: HistoryEntry) -> list[Sample]:
     return [
         sample._replace(subject="test guest") if sample.subject in run.test_guests else sample for sample in run.samples
     ]
+
+
+def trend(site: Path, earlier: Sequence[HistoryEntry], now: HistoryEntry) -> list[dict[str, Any]]:
+    """Return the last runs that measured something, oldest first, and this one, each as an object for reports.
+
+    ``figures`` has the headline figures; this run's are in its verdict. ``updates`` says what software changed since
+    the run before.
+
+    Args:
+        site: the folder of the run folders.
+        earlier: the site's runs.
+    """
+    last_runs = [entry for entry in earlier if entry.samples][-_RUNS + 1 :]
+    rows = []
+    previous_software: Mapping[str, str] = {}
+    for entry in [*last_runs, now]:
+        row: dict[str, Any] = {"run": entry.past.run, "finished": entry.past.at, "figures": {}}
+        if entry is not now:
+            with suppress(OSError, ValueError, KeyError, TypeError):  # removed since the run began
+                stored = json.loads((site / entry.folder / "verdict.json").read_bytes())
+                row["figures"] = figures(read_verdict(stored))
+        rows.append({**row, "updates": updates(previous_software, entry.software) if previous_software else []})
+        previous_software = entry.software
+    return rows

@@ -108,7 +108,8 @@ def compare(earlier: Iterable[Sample], now: Iterable[Sample]) -> list[Compared]:
         earlier: the samples of all earlier runs that count.
         now: the samples of the run.
     """
-    before, after = _by_name(earlier), _by_name(now)
+    before = grouped(earlier, lambda sample: sample.of)
+    after = grouped(now, lambda sample: sample.of)
     rows = [_compared(of, before.get(of, []), after.get(of, [])) for of in {*before, *after}]
     return sorted(rows, key=_rank)
 
@@ -116,10 +117,6 @@ def compare(earlier: Iterable[Sample], now: Iterable[Sample]) -> list[Compared]:
 def _rank(row: Compared) -> tuple[int, bool, bool, str]:
     is_measure = " " not in row.of  # the names of measures are identifiers
     return WORST_FIRST.index(row.state), row.of not in SITE, is_measure, row.of
-
-
-def _by_name(samples: Iterable[Sample]) -> dict[str, list[Sample]]:
-    return grouped(samples, lambda sample: sample.of)
 
 
 class _Pair(NamedTuple):

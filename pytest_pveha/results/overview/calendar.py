@@ -27,6 +27,7 @@ def _event(standing: SiteStatus, now: datetime) -> Sequence[str]:
     day = max(standing.next_due or now, now).astimezone().date()
     site = clean(standing.declared.site)
     reasons = [f"{', '.join(test.faults)}: {test.why}" for test in standing.due] or ["nothing was ever proven"]
+    description = "\n".join(map(clean, reasons))
     return [
         "BEGIN:VEVENT",
         f"UID:{_escaped(site)}@due.pytest-pveha",
@@ -34,15 +35,10 @@ def _event(standing: SiteStatus, now: datetime) -> Sequence[str]:
         f"DTSTART;VALUE=DATE:{day:%Y%m%d}",
         f"DTEND;VALUE=DATE:{day + timedelta(days=1):%Y%m%d}",
         f"SUMMARY:{_escaped(f'Test the high availability of {site}')}",
-        f"DESCRIPTION:{_escaped(clean_lines(reasons))}",
+        f"DESCRIPTION:{_escaped(description)}",
         "TRANSP:TRANSPARENT",
         "END:VEVENT",
     ]
-
-
-def clean_lines(lines: Iterable[str]) -> str:
-    """Return the lines as one text, each without control characters."""
-    return "\n".join(clean(line) for line in lines)
 
 
 def _escaped(text: str) -> str:

@@ -49,6 +49,14 @@ _FIGURES: Final = {
 }
 _PLAIN_NAMES: Final = {"harm_to_bystanders": "harm to other guests"}
 """What users read instead of released ids that aren't plain English."""
+_MEANS: Final = {
+    "bmc": "Power was cut at the BMC.",
+    "fence-agent": "Power was cut by a fence agent.",
+    "pdu": "Power was cut at the PDU.",
+    "bmc+pdu": "Power was cut at BMCs and PDUs.",
+    "operator": "An operator pulled the power cables.",
+    "isolation": "No power was cut on nodes without power control: they were isolated by their packet filter.",
+}
 _MAIN_MEASURES: Final = frozenset[str]().union(*(test.measures for test in classic.CLASSICS))
 
 _LONGEST_WHY: Final = 240
@@ -152,6 +160,11 @@ def _warning(claims: Iterable[Claim]) -> str:
         if claim.low is not None and claim.objective is not None and claim.low > claim.objective:
             return ONLY_A_WARNING
     return UNSURE
+
+
+def means_in_words(test: JudgedTest) -> str:
+    """Return a sentence for each means that the test used; empty if it lost no node that way."""
+    return " ".join(_MEANS.get(means) or f"Power was cut by {means}." for means in sorted(set(test.means)))
 
 
 def word_of_test(test: JudgedTest) -> str:

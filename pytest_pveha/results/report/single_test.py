@@ -13,7 +13,7 @@ from markupsafe import Markup
 from pytest_pveha.judge import naming
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest, Phase
 from pytest_pveha.judge.timeline import ProbeTimeline, TestTimeline
-from pytest_pveha.results.report import badges, forecasts, margins, means, rebuild, results, svg
+from pytest_pveha.results.report import badges, forecasts, margins, rebuild, results, svg
 from pytest_pveha.results.report.paths import matrix
 from pytest_pveha.results.report.timeline import AnswerGap, gaps, worst_probes
 from pytest_pveha.terms import durations, words
@@ -88,7 +88,7 @@ class _Test:
             "reason": f"All {len(test.claims)} claims hold. {results.caveat(test)}".strip() if accepted else reason,
             "roles": words.clean(timeline.roles) if timeline else [],
             "repaired": test.repaired,
-            "means": means.told(test),
+            "means": results.means_in_words(test),
             "has_fault": timeline is None or timeline.has_fault,
             "zero": self._time_origin(),
             "claims": [self._claim(claim) for claim in claims],

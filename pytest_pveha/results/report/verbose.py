@@ -7,7 +7,7 @@ from typing import Final
 
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.judge.stored_verdict import TimeSpent, Verdict
-from pytest_pveha.results.report import badges, coverage, means, results
+from pytest_pveha.results.report import badges, coverage, results
 from pytest_pveha.results.report.statements import further, statements
 from pytest_pveha.results.report.values import worst_claims
 from pytest_pveha.terms import durations
@@ -73,7 +73,7 @@ def _test(test: JudgedTest) -> Iterator[str]:
     for finding in test.warnings[:_SHOWN]:
         yield _row("", f"warning: {finding.text}")
     yield from (_row("", text) for text in _figures(test))
-    if how := means.told(test):
+    if how := results.means_in_words(test):
         yield _row("", how)
     if test.repaired:
         more = f"; and {len(test.repaired) - _SHOWN} more, see verdict.json" if len(test.repaired) > _SHOWN else ""

@@ -11,7 +11,7 @@ import pytest
 from pytest_pveha.errors import UsageError
 from pytest_pveha.results.comparison.baseline import choose, pin, pinned, unpin, up_to
 from pytest_pveha.results.comparison.changes import changes, opening, updates
-from pytest_pveha.results.comparison.comparison import compared
+from pytest_pveha.results.comparison.comparison import between
 from pytest_pveha.results.history import HistoryEntry, read_runs
 from pytest_pveha.results.history.samples import FENCING, GUEST_START, START_BY_HA
 from tests.support.journal_builder import changed
@@ -43,7 +43,7 @@ def test_test_guests_are_compared_with_each_other(tmp_path: Path, test_guests: t
     old, new = (replace(run, test_guests=test_guests) for run in runs(tmp_path, "accepted", "accepted"))
     (start,) = (sample for sample in old.samples if sample.of == GUEST_START)
     new = replace(new, samples=(start._replace(subject="vm:102", value=90, low=89, high=91),))
-    first = compared(tmp_path / new.folder, new, old, [old]).rows[0]
+    first = between(tmp_path / new.folder, new, tmp_path / old.folder, old, [old]).rows[0]
     assert (first.of, first.state) == (GUEST_START, state)
 
 
@@ -52,7 +52,7 @@ def test_a_guest_is_not_compared_with_a_former_one_of_its_number(tmp_path: Path,
     old, new = (replace(run, identities={"vm:101": "old"}) for run in runs(tmp_path, "accepted", "accepted"))
     (start,) = (sample for sample in old.samples if sample.of == GUEST_START)
     new = replace(new, identities={"vm:101": identity}, samples=(start._replace(value=90, low=89, high=91),))
-    first = compared(tmp_path / new.folder, new, old, [old]).rows[0]
+    first = between(tmp_path / new.folder, new, tmp_path / old.folder, old, [old]).rows[0]
     assert (first.of, first.state) == (GUEST_START, state)
 
 
@@ -144,7 +144,7 @@ def test_two_runs_are_compared_by_their_folders(tmp_path: Path) -> None:
     old = sealed(tmp_path, "20260102T080000Z-r1", a_run())
     new = sealed(tmp_path, "20260103T080000Z-r2", changed(a_run(), "run.open", pve={"pve1": "9.1.10"}))
     before, now = read_runs(old.parent).entries
-    found = compared(new, now, before, [before])
+    found = between(new, now, new.parent / before.folder, before, [before])
     assert found.changes == ("Proxmox VE: 9.1.9 → 9.1.10",)
     assert (found.runs, found.is_regression, {row.state for row in found.rows}) == (1, False, {"same"})
     assert opening(tmp_path / "nowhere") == {}
