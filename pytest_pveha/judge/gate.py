@@ -49,7 +49,7 @@ def judge_gate(facts: RunFacts, levels: Levels) -> JudgedTest | None:
     if not applicable:  # a gate that has checked nothing must not pass
         applicable = facts.gates
 
-    findings = list(recorded.of_checks(applicable, levels))
+    findings = recorded.of_checks(applicable, levels)
     other_findings = recorded.of_checks(facts.other_checks, levels)
     undecided = recorded.untold(other_findings)
     for finding in other_findings:

@@ -191,9 +191,7 @@ def _unproven_parts(
     levels: Levels,
 ) -> list[tuple[str, Finding]]:
     """Return the name of each unproven part, such as the whole run, a test, a measure or a check, with the reason."""
-    unproven: list[tuple[str, Finding]] = []
-    for finding in run_findings:
-        unproven.append((RUN, finding))
+    unproven = [(RUN, finding) for finding in run_findings]
     for test in tests:
         if test.verdict == "not proven":
             first_cause = causes_of(test.verdict, test.findings)[0]
@@ -350,8 +348,7 @@ def _tests_not_run(facts: RunFacts, why_not_run: Finding) -> list[JudgedTest]:
     """Return one verdict for each test without journal lines: first the selected tests, then those left out."""
     selected = [(test.id, test.title) for test in facts.opened.selected]
     if facts.close is not None:
-        for test_id in facts.close.not_run:
-            selected.append((test_id, ""))
+        selected += [(test_id, "") for test_id in facts.close.not_run]
 
     results = []
     already_judged = set(facts.tests)

@@ -121,9 +121,7 @@ def _longer_of(first: Measured, second: Measured) -> Measured:
 
     def severity(measured: Measured) -> tuple[bool, bool, float]:
         """Rank a downtime: one that never ended is worst, then one without an upper bound, then the longer one."""
-        never_ended = measured.censored
-        has_no_upper_bound = measured.high is None
-        return never_ended, has_no_upper_bound, measured.low
+        return measured.censored, measured.high is None, measured.low
 
     worse = max(first, second, key=severity)
     return replace(worse, low=max(first.low, second.low), high=greatest([first.high, second.high]))

@@ -21,7 +21,7 @@ from pytest_pveha.judge.outages import (
     outages,
     timing_probes,
 )
-from pytest_pveha.judge.records import TestFacts, known
+from pytest_pveha.judge.records import FaultRecord, TestFacts, known
 from pytest_pveha.judge.registry import Definition, HasSid, Measure
 from pytest_pveha.logbook.kinds import SWITCHED_POWER, Samples
 from pytest_pveha.terms.finding import Premise
@@ -43,16 +43,16 @@ def judge_recovery_time(test: TestFacts, subject: str, params: Mapping[str, Any]
         Inconclusive: the guest wasn't watched before the fault, no outage was seen, or a probe has a gap of two
             periods at either end of the outage.
     """
-    _, effect_low, effect_high = effect_of(test)
+    fault, effect_low, effect_high = effect_of(test)
     recovered = recovery(test, subject)
     shortest = max(0, recovered.low - effect_high)
     if recovered.high is None:
         return at_least(shortest)
-    longest = max(0, recovered.high - _earliest_effect(test, subject, effect_low))
+    longest = max(0, recovered.high - _earliest_effect(test, subject, fault, effect_low))
     return outage_between(shortest, longest)
 
 
-def _earliest_effect(test: TestFacts, subject: str, effect_low: int) -> int:
+def _earliest_effect(test: TestFacts, subject: str, fault: FaultRecord, effect_low: int) -> int:
     """Return the earliest time (mono ns) at which the fault may have hit the guest.
 
     That is ``effect_low``, the recorded bound, unless the guest or its node was already down then. In that case it is
@@ -61,7 +61,6 @@ def _earliest_effect(test: TestFacts, subject: str, effect_low: int) -> int:
     """
     injected_at = begin_of(test)
     probes = dict(usable_probes(test, subject))
-    fault, _, _ = effect_of(test)
     # after a power cut, the node's own silence shows the effect too
     if fault.means in SWITCHED_POWER:
         for node in fault.of:
