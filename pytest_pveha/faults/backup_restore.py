@@ -145,8 +145,8 @@ class GuestRestored(Fault):
     """Whether the copy can respond inside. Otherwise nothing can read its files."""
     is_needed: bool = False
     """Whether it is restored only because another copy needs it. Nothing is proven of it then."""
-    at_once: int = 1
-    """The most restores that run side by side, with this one."""
+    is_shared: bool = False
+    """Whether other restores may run beside it."""
 
     @property
     def closed(self) -> ClosedNetwork:
@@ -536,7 +536,7 @@ class Choice:
     has_agent: bool = True
     less_memory: int = 0
     """As in ``RestoredCopy``."""
-    at_once: int = 1
+    is_shared: bool = False
 
     @property
     def memory(self) -> int:
@@ -700,7 +700,7 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool, at_most
         stated=stated_size(site, choice.guest.sid) or 0,
         boot_settings=tuple(sorted(boot_settings(settings).items())),
         has_agent=choice.has_agent,
-        at_once=choice.at_once,
+        is_shared=choice.is_shared,
     )
 
 

@@ -133,7 +133,7 @@ def _worst_figures(record: _Record) -> Iterator[str]:
         alike = [proof["claim"] for proof in proofs if (proof["claim"] or {}).get("measure") == claim["measure"]]
         if worse := [other["high"] for other in alike if (other["high"] or 0) > claim["high"]]:
             yield f"{row['name']} has proofs with {worse}, and shows {claim['high']}."
-        said = re.search(f"(?:back after|restored in|writes stalled for) {_TIME}", shown)
+        said = re.search(f"(?:back after|restored in|writes stalled for) (?:at most )?{_TIME}", shown)
         rounding = 1 if claim["high"] < 3600 else 60
         if said and not claim["low"] - rounding <= seconds_of(said[1]) <= claim["high"] + rounding:
             yield f"{row['name']} took {claim['low']} to {claim['high']} s, and page one says: {said[0]}"

@@ -42,7 +42,6 @@ def judge_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any])
         raise Inconclusive("the claim names no mark")
 
     boot = next((line for line in reversed(test.boots) if line.of_copy and line.guest == subject), None)
-    at_once = max(1, integer(fault.params.get("at_once")) or 1)
     times: list[Measured] = []
     remarks = []
     for mark in marks:
@@ -54,7 +53,8 @@ def judge_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any])
         if wait.outcome != "met" or wait.low is None or wait.high is None:
             raise Inconclusive(f"whether {mark} could not be told")
         longest, shortest = max(0, wait.high - asked_low), max(0, wait.low - asked_high)
-        shortest //= at_once  # alone, it might have had the whole speed
+        if fault.params.get("is_shared"):  # we can't tell how much the other restores have slowed it down
+            shortest = 0
         if times and boot and boot.alone_since:  # it has waited for other copies, which may also have slowed its boot
             longest, shortest = max(0, longest - boot.queued), round(times[0].low * SECOND)
         times.append(between(min(shortest, longest), longest))

@@ -115,24 +115,24 @@ class _Group:
             self._restore_at_once([member], node)
 
     def _restore_at_once(self, members: Sequence[Member], node: str) -> None:
-        at_once = min(AT_ONCE, len(members))
-        steps = (member.by_itself(self._restore_if_it_fits(member, node, at_once)) for member in members)
-        side_by_side(self._observer, steps, at_once)
+        is_shared = len(members) > 1
+        steps = (member.by_itself(self._restore_if_it_fits(member, node, is_shared=is_shared)) for member in members)
+        side_by_side(self._observer, steps, AT_ONCE)
 
-    def _restore_if_it_fits(self, member: Member, node: str, at_once: int) -> Steps[None]:
+    def _restore_if_it_fits(self, member: Member, node: str, *, is_shared: bool) -> Steps[None]:
         """Restore the guest as a member. If it doesn't fit beside the others, it stays for a later group."""
         others, site = list(self._copies()), self._observer.site
         self._members[member.sid] = member
         try:
-            choice = replace(chosen(self._observer, member.guest, node), at_once=at_once)
+            choice = replace(chosen(self._observer, member.guest, node), is_shared=is_shared)
             if self._may_shrink and self._room is not None:
                 choice = self._room.shrunk(choice, max(1, self._followers))
-            if at_once > 1 and not (member.is_needed or self._speed.may_share(choice.backup.size)):
+            if is_shared and not (member.is_needed or self._speed.may_share(choice.backup.size)):
                 self._too_slow_to_share.append(member)
             elif self._takes_room(choice, is_first=not others):
                 began = site.clock.now().mono
                 yield from member.restore(choice, others)
-                if at_once == 1:
+                if not is_shared:
                     self._speed.size, self._speed.seconds = choice.backup.size, (site.clock.now().mono - began) / SECOND
                 return
         except PreflightRefused as refused:

@@ -170,11 +170,13 @@ def test_the_company_of_a_large_copy_gets_less_memory():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("restore_rto", "at_once"), [("2 h", [1, 2, 2]), ("3 min", [1, 1, 1])])
-def test_restores_share_the_server_only_if_their_limit_has_room_for_that(restore_rto, at_once):
+@pytest.mark.parametrize(("restore_rto", "shared"), [("2 h", [False, True, True]), ("3 min", [False, False, False])])
+def test_restores_share_the_server_only_if_their_limit_has_room_for_that(restore_rto, shared):
     outcome = restored(guest("vm:101"), guest("vm:102"), guest("vm:103"), restore_rto=restore_rto)
     assert set(verdicts(outcome).values()) == {"accepted"}, outcome.output
-    assert [line.data["params"]["at_once"] for line in outcome.journal if line.kind == "fault.plan"] == at_once
+    assert [line.data["params"]["is_shared"] for line in outcome.journal if line.kind == "fault.plan"] == shared
+    claims = [claim for test in outcome.verdict["tests"] for claim in test["claims"]]
+    assert [claim["low"] == 0 for claim in claims if claim["measure"] == "restore_time"] == shared
 
 
 @pytest.mark.slow
