@@ -548,7 +548,8 @@ def _saw_guest_as_now(site: Evidence, run: SourceRun, sid: str) -> bool:
         return False
     answer = site.answers.get(sid)
     has_more_company = answer and answer.forecast.outlook.starts_together > forecast.outlook.starts_together > 0
-    if has_more_company or site.new_needs_since(sid, run):
+    has_slower_company = answer and answer.forecast.stretch > forecast.stretch + 1
+    if has_more_company or has_slower_company or site.new_needs_since(sid, run):
         return False
     # a tag can change the RTO without an edit of the inventory
     return not site.waits_too_long(forecast) and site.rtos.get(sid) in (None, forecast.outlook.rto)

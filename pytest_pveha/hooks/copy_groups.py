@@ -40,7 +40,8 @@ def booted_copy(
 ) -> RestoredCopy:
     """Return the guest's copy, after it has booted and was removed. Raise what has kept it from that."""
     untried = untried_hardware(whole_run.asked.staging)
-    terms = GroupTerms(objectives, lambda sid: _may_join(whole_run, sid), untried, _starts_together(whole_run))
+    together = _starts_together(whole_run) if test.group else {}
+    terms = GroupTerms(objectives, lambda sid: _may_join(whole_run, sid), untried, together)
     if isinstance(own, Scenario):
         results = boot_copies(own, [guest], terms)
     else:

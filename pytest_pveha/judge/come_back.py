@@ -11,7 +11,7 @@ from pytest_pveha.judge import recovery_times, trials
 from pytest_pveha.judge.measures.durations import recovery_time
 from pytest_pveha.judge.one_test import verdict_on
 from pytest_pveha.judge.records import RunFacts
-from pytest_pveha.judge.recovery import GuestRecovery, with_needs
+from pytest_pveha.judge.recovery import GuestRecovery, with_needs, with_neighbours
 from pytest_pveha.judge.shown_on_nodes import ShownOnNodes
 from pytest_pveha.judge.stored_come_back import ComeBack
 from pytest_pveha.judge.stored_tests import JudgedTest
@@ -86,7 +86,7 @@ class ComingBack:
             came_back = recovered_on.get(sid, set()).issuperset(guest.nodes)
             seen_to_work = evidence.of(sid, guest)
             self._answers.append(GuestRecovery(sid, guest, times.failovers, boot, seen_to_work, doubt, came_back))
-        self._answers = list(with_needs(self._answers).values())
+        self._answers = list(with_needs(with_neighbours(self._answers)).values())
 
     def entries(self, levels: Levels) -> list[JudgedTest]:
         """Return the entry among the run's tests, if there is something to add to them."""

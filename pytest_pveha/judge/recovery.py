@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from math import ceil
+from math import ceil, inf
 from typing import Final
 
+from pytest_pveha.judge import crowding
 from pytest_pveha.judge.needs import Needs, are_kept_apart
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED
 from pytest_pveha.judge.stored_come_back import ComeBack, GuestComeBack, InTime
@@ -18,6 +19,7 @@ from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.come_back import MAY_MISS_RTO, SHORTER_WAITS, WOULD_MISS_RTO
 from pytest_pveha.terms.crashed_disks import mount_wait
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.verdicts import Outcome
 
 _ELECTION: Final = ha_timers.MASTER_FENCED[1] - ha_timers.FENCED[1]
@@ -84,7 +86,7 @@ class GuestRecovery:
 
     @property
     def latest_as_timed(self) -> float:
-        """The same if HA started no more guests at once than when the boots were timed."""
+        """The same if HA started the same guests at once as when the boots were timed."""
         return self._latest(is_stretched=False)
 
     def _latest(self, *, is_stretched: bool) -> float:
@@ -96,7 +98,7 @@ class GuestRecovery:
 
     def _own_latest(self, *, is_stretched: bool) -> float:
         boot = self.boot.high if self.boot else 0.0
-        return round(longest_failover(self.failovers) + self.waits + boot * (self.stretch if is_stretched else 1), 1)
+        return round(longest_failover(self.failovers) + self.waits + boot + (self.stretch if is_stretched else 0), 1)
 
     def _needs_are_back(self, *, is_stretched: bool) -> float:
         others = self.needed.values()
@@ -113,23 +115,19 @@ class GuestRecovery:
 
     @property
     def stretch(self) -> float:
-        """The factor by which its boot may be slower, because more guests start with it than when it was timed.
-
-        At worst, boots share one resource. Each further guest then adds the part of the boot that was this guest's own.
-        """
-        boot = self.boot
+        """The seconds by which its boot may be longer, because other or more guests start with it than when timed."""
+        boot, load = self.boot, crowding.load_of(self.boot)
+        if load is not None and self.outlook.delay is not None:
+            return max(0.0, self.outlook.delay - load.delay)
         if boot is None or not boot.starts_together:
-            return 1.0
-        timed_with = max(self.booted_with, boot.starts_together)
-        own_part = 1 / timed_with
-        if boot.shared and boot.shared.share_of_others and boot.high:
-            own_part = max(own_part, 1 - boot.shared.share_of_others / boot.high)
-        return 1 + own_part * max(0, self.outlook.starts_together - timed_with)
+            return 0.0
+        # without loads, we can only count the guests that have come since
+        return boot.high * max(0.0, self.outlook.starts_together / max(self.booted_with, boot.starts_together) - 1)
 
     @property
     def booted_with_fewer(self) -> bool:
-        """Whether HA may start more guests with it than we did. Runs before version 0.8 don't know how many."""
-        return not 0 < self.outlook.starts_together <= self.booted_with
+        """Whether HA may start more guests with it than its time allows for. Runs before 0.8 don't know how many."""
+        return self.outlook.delay is None and not 0 < self.outlook.starts_together <= self.booted_with
 
     @property
     def mostly_waits(self) -> bool:
@@ -285,6 +283,8 @@ class GuestRecovery:
             kept_from=outlook.kept_from,
             confined_to=outlook.confined_to,
             outside_needs=outlook.outside_needs,
+            home=outlook.home,
+            delay=outlook.delay,
         )
 
     @classmethod
@@ -308,6 +308,8 @@ class GuestRecovery:
             kept_from=row.kept_from,
             confined_to=row.confined_to,
             outside_needs=row.outside_needs,
+            home=row.home,
+            delay=row.delay,
         )
         recovery = cls(row.guest, outlook, failovers, row.boot, row.shown, row.doubt, bool(row.came_back_lacking))
         # older rows have their waits only in the total
@@ -322,6 +324,24 @@ def recoveries_of(come_back: ComeBack | None) -> list[GuestRecovery]:
     if come_back is None:
         return []
     return list(with_needs(GuestRecovery.of(row, come_back.failovers) for row in come_back.guests).values())
+
+
+def with_neighbours(guests: Iterable[GuestRecovery]) -> Iterator[GuestRecovery]:
+    """Yield a site's guests. Each that has booted in a group gets the delay by the others of its node."""
+    guests = list(guests)
+    failing_with = grouped((guest for guest in guests if guest.outlook.restarts), lambda guest: guest.outlook.home)
+    for guest in guests:
+        outlook, load, delay = guest.outlook, crowding.load_of(guest.boot), None
+        if load is not None and outlook.home and outlook.starts_together:
+            others = [_load(other.boot) for other in failing_with.get(outlook.home, ()) if other is not guest]
+            delay = crowding.delay(load.own, others, outlook.starts_together - 1)
+        yield replace(guest, outlook=replace(outlook, delay=delay))
+
+
+def _load(boot: Timed | None) -> float:
+    if load := crowding.load_of(boot):
+        return load.own
+    return boot.high if boot else inf
 
 
 def with_needs(guests: Iterable[GuestRecovery]) -> dict[str, GuestRecovery]:

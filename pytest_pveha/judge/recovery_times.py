@@ -95,7 +95,7 @@ def _in_largest_group(copies: Sequence[Timed]) -> SharedBoot | None:
     if not timings:
         return None
     largest = max((timed.group for timed in timings if timed.group), key=lambda group: group.copies)
-    return SharedBoot(largest.copies, max(timed.high for timed in timings), timings[0].run, largest.share_of_others)
+    return SharedBoot(largest.copies, max(timed.high for timed in timings), timings[0].run, largest.load)
 
 
 def _only_asked_in_vain(copy: Timed) -> bool:

@@ -61,7 +61,9 @@ class GuestComeBack(Shape):
     kept_from: Omitted[Sequence[str]] = ()
     confined_to: Omitted[Sequence[str]] = ()
     outside_needs: Omitted[Sequence[str]] = ()
-    """These four are as in ``GuestOutlook``."""
+    home: Omitted[str] = ""
+    delay: Omitted[float | None] = None
+    """These six are as in ``GuestOutlook``."""
 
 
 @model

@@ -1147,6 +1147,14 @@ class Services(Shape):
 
 
 @model
+class BootLoad(Shape):
+    """A boot's load and the delay that the other copies gave it, in seconds. ``judge/crowding.py`` explains them."""
+
+    own: float = 0.0
+    delay: float = 0.0
+
+
+@model
 class GroupBoot(Shape):
     """What a restored copy has shown among the copies that were started with it. A single copy is a group of one."""
 
@@ -1164,8 +1172,8 @@ class GroupBoot(Shape):
     """The most seconds from the moment that its ``needs`` are back until its own services are."""
     also_asked: Omitted[Sequence[str]] = ()
     """The guests that it asked for in vain, although it lacked no service that we know of."""
-    share_of_others: Omitted[float] = 0.0
-    """The seconds of its first boot that went to the other copies, if all boots share one resource."""
+    load: Omitted[BootLoad | None] = None
+    """That of its first boot; None if the run booted its copies one at a time."""
 
 
 @model
@@ -1230,8 +1238,7 @@ class SharedBoot(Shape):
     copies: int = 1
     high: float = 0.0
     run: str = ""
-    share_of_others: Omitted[float] = 0.0
-    """As in ``GroupBoot``."""
+    load: Omitted[BootLoad | None] = None
 
 
 @model
@@ -1347,6 +1354,10 @@ class GuestOutlook(Shape):
     """The only nodes that a strict rule or a restricted group allows it; empty without one."""
     outside_needs: Omitted[Sequence[str]] = ()
     """The addresses of its `needs` in the inventory."""
+    home: Omitted[str] = ""
+    """The node that it runs on."""
+    delay: Omitted[float | None] = None
+    """The most seconds by which that node's other guests delay its boot; None until the judge knows their loads."""
 
     @property
     def networks(self) -> list[str]:

@@ -12,7 +12,7 @@ from pytest_pveha.acceptance.counting import reasons
 from pytest_pveha.acceptance.counting.expiry import FreshResults
 from pytest_pveha.acceptance.rows import Incident
 from pytest_pveha.acceptance.sealed_runs import SourceRun
-from pytest_pveha.judge.recovery import GuestRecovery, with_needs
+from pytest_pveha.judge.recovery import GuestRecovery, with_needs, with_neighbours
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED
 from pytest_pveha.logbook.kinds import GuestOutlook, Timed
 from pytest_pveha.terms.boot_settings import changed_settings
@@ -67,7 +67,7 @@ class GuestForecasts(FreshResults):
         """The answer for each guest of the newest run that has forecasts."""
         runs = [run for run in reversed(self.runs) if run.forecasts]
         answers = {sid: self._answer(sid, runs) for sid in runs[0].forecasts} if runs else {}
-        linked = with_needs(answer.forecast for answer in answers.values())
+        linked = with_needs(with_neighbours(answer.forecast for answer in answers.values()))
         return {sid: replace(answer, forecast=linked[sid]) for sid, answer in answers.items()}
 
     def _answer(self, sid: str, runs: Sequence[SourceRun]) -> GuestAnswer:
@@ -87,6 +87,7 @@ class GuestForecasts(FreshResults):
             starts_together=now.starts_together,
             kept_from=now.kept_from,
             confined_to=now.confined_to,
+            home=now.home,
             outside_needs=self._outside_needs(sid),
         )
         boot = then.boot and self._without_expired_copies(sid, then.boot)

@@ -299,6 +299,13 @@ MAY_WAIT_LONGER: Final = GapCode(
     "We saw it wait {seconds:length} for {needs:listed}, which may take longer.",
     "Shorten the boot of {needs:listed}.",
 )
+NO_ROOM_TOGETHER: Final = GapCode(
+    "no-room-together",
+    _UNPROVABLE,
+    "Not all copies of guests that fail together could boot at once. If they slow each other, its recovery may take "
+    "{latest:length}, and its RTO is {rto:limit}.",
+    "Free memory and space for more copies, or agree on a longer RTO in `objectives.tiers`.",
+)
 NEED_UNPROVEN: Final = GapCode(
     "need-unproven", _UNPROVABLE, "It needs {needs:listed}, whose return isn't proven.", "Prove {needs:listed} first."
 )
@@ -334,7 +341,7 @@ RESTART_UNTIMED: Final = _lacking(
     Lack.BOOT, "restart-untimed", "Its copy can't reach {needs:listed}, so only a restart proves it."
 )
 MORE_GUESTS: Final = _lacking(
-    Lack.BOOT, "more-guests", "HA may start more guests at once than when it was timed, so it may miss its RTO."
+    Lack.BOOT, "more-guests", "HA may start other guests with it than when it was timed, so it may miss its RTO."
 )
 COPY_EXPIRED: Final = _lacking(
     Lack.COPY, "copy-expired", "What its restored copy has shown no longer counts. {details}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from math import ceil
 from typing import Final
 
 from pytest_pveha.acceptance.boots import lacked_alone
@@ -83,6 +84,15 @@ def _is_broken(guest: GuestRecovery) -> bool:
     """Return whether its copy lacked a service that no machine outside the cluster explains."""
     is_not_enabled = guest.boot is not None and bool(guest.boot.not_enabled)
     return is_not_enabled or bool(guest.lacked and not guest.needs.machines)
+
+
+def crowded(site: Evidence, guest: GuestRecovery, rto: float) -> ProofGap:
+    """Return the gap of a guest that other boots may make late. A new restore helps only if those have come since."""
+    copied_in = site.copied_in(guest.sid)
+    then = copied_in.forecasts.get(guest.sid) if copied_in else None
+    if then and then.outlook.delay is not None and then.latest > rto:
+        return gaps.NO_ROOM_TOGETHER(latest=ceil(guest.latest), rto=rto)
+    return gaps.MORE_GUESTS()
 
 
 def starts_too_early(site: Evidence, guest: GuestRecovery) -> ProofGap | None:

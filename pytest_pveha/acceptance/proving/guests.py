@@ -18,7 +18,7 @@ from pytest_pveha.acceptance.counting.forecasts import GuestAnswer
 from pytest_pveha.acceptance.model import Proof, Requirement
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import Lack, ProofGap
-from pytest_pveha.acceptance.proving.guest_needs import lacks_something, starts_too_early
+from pytest_pveha.acceptance.proving.guest_needs import crowded, lacks_something, starts_too_early
 from pytest_pveha.acceptance.proving.restores import why_not_restored
 from pytest_pveha.acceptance.proving.shared_software import shared_software
 from pytest_pveha.acceptance.sealed_runs import SourceRun
@@ -185,7 +185,7 @@ class Guest:
         if forecast.outlook.rto is None:
             return gaps.RTO_ADDED()
         if rto is not None and forecast.latest_as_timed <= rto < forecast.latest:
-            return gaps.MORE_GUESTS()
+            return crowded(self.site, forecast, rto)
         return starts_too_early(self.site, forecast)
 
     def _is_surely_later_than(self, rto: float, answer: GuestAnswer) -> bool:

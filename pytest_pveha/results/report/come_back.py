@@ -185,7 +185,7 @@ def _why_unknown(guest: GuestRecovery) -> str:
         return "No failover was measured."
     if unproven := guest.unproven_needs:
         return f"It needs {listed(unproven)}, whose return isn't proven."
-    return "HA may start more guests at once than when it was timed, so it may miss its RTO."
+    return "HA may start other guests with it than when it was timed, so it may miss its RTO."
 
 
 def _with_others(guest: GuestRecovery) -> Iterator[str]:
@@ -199,8 +199,8 @@ def _with_others(guest: GuestRecovery) -> Iterator[str]:
         yield "Its copy booted alone."
     if together > guest.booted_with:
         yield f"HA may start {together} guests there at once."
-    if guest.stretch > 1:
-        yield f"So we count {length(boot.high * guest.stretch)} for its boot."
+    if guest.stretch >= 1:
+        yield f"So we count {length(boot.high + guest.stretch)} for its boot."
     if needs.guests and not needs.gives_up:
         yield f"It waits for {listed(needs.guests)}, and is back {length(needs.resumes)} later."
     elif needs.guests and not guest.may_give_up:

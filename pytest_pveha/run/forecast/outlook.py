@@ -72,6 +72,7 @@ def outlook(
                 kept_from=_kept_from(state, guest.sid, node),
                 confined_to=_confined_to(state, guest.sid, node),
                 outside_needs=restore.of(guest.sid).needs if restore else (),
+                home=node,
             )
     for node in state.online:
         # HA doesn't help a guest that loses a disk with another node, so no time holds for it

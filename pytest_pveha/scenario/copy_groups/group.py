@@ -12,10 +12,12 @@ from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.backup_restore import Choice, chosen
 from pytest_pveha.faults.safety.objections.backups import NO_ROOM_FOR_A_COPY
 from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.judge.crowding import loads_of
+from pytest_pveha.logbook.kinds import BootLoad
 from pytest_pveha.observe.copies import RestoredCopy
 from pytest_pveha.observe.side_by_side import Steps, side_by_side
 from pytest_pveha.readiness.backups import verified
-from pytest_pveha.scenario.copy_groups.member import Member, share_of_others
+from pytest_pveha.scenario.copy_groups.member import Member
 from pytest_pveha.scenario.copy_groups.needs import Needs
 from pytest_pveha.scenario.copy_groups.restore_speed import AT_ONCE, RestoreSpeed
 from pytest_pveha.scenario.copy_groups.room import Room, best_company, node_for
@@ -39,7 +41,7 @@ class GroupTerms:
     on_recovery_node: Collection[str]
     """The VMs whose copies must show their hardware where HA would start them."""
     starts_together: Mapping[str, int]
-    """Guest → how many guests HA may start at once on its recovery node."""
+    """Guest → how many guests HA may start at once on its recovery node; empty if copies boot one at a time."""
 
     def hold(self, guest: Guest) -> float:
         """Return the seconds that the guest's RTO leaves after its earliest start. A later need makes it late."""
@@ -74,8 +76,7 @@ class _Group:
         self._started: list[Member] = []
         """Those that were started at once, and aren't checked yet."""
         self._boot_ends: dict[str, int] = {}
-        self._loads: dict[str, tuple[int, int]] = {}
-        """When the system of each copy that was started at once began and ended its boot."""
+        self._loads: dict[str, BootLoad] = {}
         self._wanted_size = 0
         """How many copies should start at once; 0 once they have."""
         self._may_shrink = False
@@ -174,10 +175,10 @@ class _Group:
         self._wanted_size = 0
         self._started = self._start(members, company)
         self._boot_ends = {member.sid: member.first_wait_ended for member in self._started}
-        for member in (*self._started, *company):
-            if member.is_there:
-                self._boot_ends.setdefault(member.sid, self._observer.site.clock.now().mono)
-                self._loads[member.sid] = member.first_boot
+        boots = {member.sid: member.first_boot for member in (*self._started, *company) if member.is_there}
+        self._boot_ends = dict.fromkeys(boots, self._observer.site.clock.now().mono) | self._boot_ends
+        if self._terms.starts_together:
+            self._loads = loads_of(boots)
         for member in company:
             self._drop(member)
 
@@ -256,7 +257,7 @@ class _Group:
         if others_booted or member.lacks_a_service:
             member.require_room()
         group = self._needs.result(member, len(self._boot_ends))
-        group = replace(group, share_of_others=share_of_others(self._loads, member.sid))
+        group = replace(group, load=self._loads.get(member.sid))
         member.finish(group, alone_since=max(others_booted, default=0))
         yield from ()
 

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from itertools import pairwise
 from typing import Final
 
 from pytest_pveha.clock import READ, SECOND
@@ -50,18 +49,6 @@ class _Start:
         if self.booted and other.booted:
             delays.append((self.booted - self.began) - (other.booted - other.began))
         return max(delays)
-
-
-def share_of_others(boots: Mapping[str, tuple[int, int]], sid: str) -> float:
-    """Return the seconds of that copy's boot that went to the others, if all share one resource in equal parts."""
-    began, ended = boots[sid]
-    moments = sorted(moment for boot in boots.values() for moment in boot if began <= moment <= ended)
-    share = 0.0
-    for since, until in pairwise(moments):
-        if since < until:
-            booting = sum(begin <= since < end for begin, end in boots.values())
-            share += (until - since) * (1 - 1 / booting)
-    return round(share / SECOND, 1)
 
 
 class Member(OneCopy):
@@ -112,9 +99,9 @@ class Member(OneCopy):
 
     @property
     def first_boot(self) -> tuple[int, int]:
-        """When it began to run, and until when its system was surely booting."""
+        """When it began to run, and when it had come as far as it could alone."""
         first = self._starts[0]
-        return first.began, first.booted or first.responded
+        return first.began, max(first.responded, first.booted, self._first_ports_at)
 
     @property
     def was_restarted(self) -> bool:

@@ -9,13 +9,22 @@ from typing import Any
 import pytest
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.judge.crowding import loads_of
 from pytest_pveha.judge.gathering import gather
-from pytest_pveha.judge.recovery import GuestRecovery, recoveries_of, with_needs
+from pytest_pveha.judge.recovery import GuestRecovery, recoveries_of, with_needs, with_neighbours
 from pytest_pveha.judge.recovery_times import measured, updated
 from pytest_pveha.judge.stored_come_back import ComeBack, InTime
-from pytest_pveha.logbook.kinds import BootLine, GroupBoot, GuestOutlook, RecoveryTimes, Services, SharedBoot, Timed
+from pytest_pveha.logbook.kinds import (
+    BootLine,
+    BootLoad,
+    GroupBoot,
+    GuestOutlook,
+    RecoveryTimes,
+    Services,
+    SharedBoot,
+    Timed,
+)
 from pytest_pveha.run.forecast import timing
-from pytest_pveha.scenario.copy_groups.member import share_of_others
 from pytest_pveha.terms.crashed_disks import mount_wait
 from tests.support.journal_builder import TEST, Entry, chained, ns
 from tests.unit.judge.test_come_back import journal, restore_of
@@ -27,7 +36,7 @@ WHOLE, LACKING = Services([80], compared=True), Services(compared=True, closed=[
 
 def copy(high: float = 20, together: int = 3, **group: Any) -> Timed:
     shown = GroupBoot(**{"copies": 3, "waited": 400} | group)
-    shared = SharedBoot(shown.copies, high, "", shown.share_of_others) if shown.copies > 1 else None
+    shared = SharedBoot(shown.copies, high, "", shown.load) if shown.copies > 1 else None
     boot = Timed(0, high, by=Timed.COPY, ended=True, services=WHOLE, lacked_alone=[], group=shown)
     return replace(boot, shared=shared, starts_together=together)
 
@@ -51,7 +60,7 @@ def guest(sid: str, boot: Timed | None, **outlook: Any) -> GuestRecovery:
 
 def shop(*guests: GuestRecovery) -> GuestRecovery:
     """Return the shop among these guests, as a verdict gives it back."""
-    linked = with_needs(guests)
+    linked = with_needs(with_neighbours(guests))
     stored = ComeBack.from_json(ComeBack(FAILOVERS, [one.row() for one in linked.values()]).to_json())
     read = next(one for one in recoveries_of(stored) if one.sid == SHOP)
     assert (read.latest, read.in_time) == (linked[SHOP].latest, linked[SHOP].in_time)
@@ -158,8 +167,6 @@ def test_the_inventory_excuses_only_outside_machines(boots: list[Timed], declare
         (copy(60, together=2), 6, 325, InTime.YES),
         (merged(copy(60), restart(together=6)), 6, 325, InTime.YES),
         (copy(60), 12, 445, InTime.UNKNOWN),
-        pytest.param(copy(60, share_of_others=40), 5, 305, InTime.YES, id="beside boots as long as its own"),
-        pytest.param(copy(60, share_of_others=10), 5, 365, InTime.YES, id="beside short boots"),
         pytest.param(restart(60, together=0), 12, 265, InTime.YES, id="version 0.7"),
     ],
 )
@@ -168,9 +175,28 @@ def test_more_guests_at_once_stretch_a_boot(boot: Timed, today: int, latest: flo
     assert (recovery.latest, recovery.in_time, list(recovery.findings())) == (latest, in_time, [])
 
 
-def test_the_others_have_a_share_in_a_boot_only_while_they_boot_too() -> None:
-    boots = {SHOP: (0, 90 * SECOND), DB: (0, 30 * SECOND), DNS: (0, 10 * SECOND)}
-    assert [share_of_others(boots, sid) for sid in boots] == [16.7, 16.7, 6.7]
+def test_boots_share_their_time_for_as_long_as_they_overlap() -> None:
+    loads = loads_of({SHOP: (0, 90 * SECOND), DB: (0, 50 * SECOND), DNS: (0, 30 * SECOND)})
+    assert loads == {SHOP: BootLoad(60, 30), DB: BootLoad(20, 30), DNS: BootLoad(10, 20)}
+
+
+@pytest.mark.parametrize(
+    ("timed", "neighbours", "latest"),
+    [
+        pytest.param(BootLoad(60, 30), [20, 10], 295, id="the same neighbours"),
+        pytest.param(BootLoad(60, 30), [20, 10, 5], 295, id="one more, but HA starts only three"),
+        pytest.param(BootLoad(60, 30), [20, 100], 345, id="a slow guest for a quick one"),
+        pytest.param(BootLoad(60, 30), [20], 345, id="a guest that was never timed"),
+        pytest.param(BootLoad(90, 0), [20, 10], 325, id="its copy had no room beside theirs"),
+    ],
+)
+def test_a_boot_allows_for_the_guests_that_share_its_node_today(
+    timed: BootLoad, neighbours: list[float], latest: float
+) -> None:
+    others = [guest(f"vm:{300 + load}", copy(load=BootLoad(load)), home="pve1") for load in neighbours]
+    elsewhere = guest(DB, copy(load=BootLoad(100)), home="pve2")
+    recovery = shop(guest(SHOP, copy(90, load=timed), home="pve1"), elsewhere, *others)
+    assert (recovery.latest, recovery.booted_with_fewer) == (latest, False)
 
 
 def test_a_unit_that_is_not_enabled_is_not_blamed_on_a_name_server() -> None:
