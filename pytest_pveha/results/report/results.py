@@ -268,6 +268,8 @@ def _measurement(claim: Claim) -> str:
         return "no outage seen"
     if claim.measure == "recovery_time" and claim.low is not None and claim.high is None:
         return f"not back after {figures.quantity(claim.low, 's')}"
+    if claim.measure == "restore_time" and claim.low == 0 and claim.high is None:
+        return "restored, but not with all its services"
     if claim.measure in _FIGURES and claim.low is not None:
         return _FIGURES[claim.measure].format(claim.figure)
     return f"{measure_name(claim.measure)} {claim.figure}"

@@ -205,16 +205,21 @@ class _Group:
         """Find the copies' needs. If those don't all fit at once, the copies that are done make room for the others.
 
         A needed copy that still doesn't fit gets less memory. Nobody times its boot, and if it fails, it proves nobody.
+        Only then do copies that are still waiting make room for the first of them.
         """
-        for _ in self._boot_ends:
+        for _ in range(len(self._boot_ends) + 1):
             self._needs.settle(room_may_come=True)
             waiting = list(filter(self._needs.awaits_room, self._started))
             if not waiting:
                 return
-            done = self._all_but(waiting) or self._all_but(waiting[:1])
-            if not done:
+            if done := self._all_but(waiting):
+                self._remove(done)
+            elif not self._may_shrink:
+                self._may_shrink = True
+            elif still_waiting := self._all_but(waiting[:1]):
+                self._remove(still_waiting)
+            else:
                 break
-            self._remove(done)
             self._try_again_to_join()
         self._may_shrink = True
         self._try_again_to_join()

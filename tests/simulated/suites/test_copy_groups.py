@@ -209,6 +209,14 @@ def test_a_vm_without_an_agent_stays_while_others_make_room_for_its_need():
 
 
 @pytest.mark.slow
+def test_a_need_gets_less_memory_before_a_waiting_copy_must_go():
+    large = {"memory": "36 GiB", "memory_used": "1 GiB"}
+    guests = guest("vm:101", needs="vm:103"), guest("vm:102", needs="vm:103", **large), guest("vm:103", "pve2", **large)
+    outcome = restored(*guests, words=("-k", "test_restored_beside and (101 or 102)", RESTORES[-1]))
+    assert [group.get("needs") for group in groups(outcome).values()] == [["vm:103"], ["vm:103"]], outcome.output
+
+
+@pytest.mark.slow
 def test_a_needed_guest_that_fits_nowhere_joins_with_less_memory():
     database = guest("vm:102", "pve2", memory="80 GiB", memory_used="1 GiB")
     words = ("-k", "test_restored_beside and 101", RESTORES[-1])
