@@ -197,9 +197,8 @@ class RunSession:
         asked = self._selected.plan(session, tests)
         if session.config.option.pveha_if_due:
             self._tell_blocked_nodes(asked)
-            due = self._tell_due(self._selected.look.status, asked, tests)
+            due = self._due(asked, tests, inventory)
             if not due.reasons:
-                self._end_without_run(due, inventory)
                 session.items.clear()
                 return
             if due.only or due.nodes:
@@ -287,6 +286,13 @@ class RunSession:
         for why in asked.staging.without_turn:
             if why.code in NOT_GRANTED:
                 self._progress.prose(clean(f"warning: {why.text}. {why.remedy}."), "yellow")
+
+    def _due(self, asked: Plan, tests: list[SuiteTest], inventory: InventoryFile) -> DueRun:
+        """Return what is due, and print why. If nothing is, exit as not proven unless the site is known to be fine."""
+        due = self._tell_due(self._selected.look.status, asked, tests)
+        if not due.reasons:
+            self._end_without_run(due, inventory)
+        return due
 
     def _tell_due(self, status: Status, asked: Plan, tests: list[SuiteTest]) -> DueRun:
         """Return what these tests would add to that status, and print why it is due."""

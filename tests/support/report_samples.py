@@ -127,7 +127,7 @@ def one_test(role: str, *, slow: str = "accepted") -> tuple[dict[str, Any], Test
         Expectation("quorum is whole", 900.0, "met", "3 of 3 votes", times[9] - 0.4, times[9] + 0.5),
     )
     roles = (("master", "pve2"), ("victim", "pve1"))
-    return test, TestTimeline(ident, TITLE, roles, True, tuple(probes), (), expectations)
+    return test, TestTimeline(ident, roles, True, tuple(probes), expectations)
 
 
 def renamed(timeline: TestTimeline, more: str) -> TestTimeline:
