@@ -128,7 +128,7 @@ class RestoredGuests:
         path, number = api_path("nodes", node, "tasks"), GuestId.of(sid).number
         wanted: dict[str, Any] = {"vmid": number, "since": int(since), "source": "all", "limit": 50}
         rows = some_rows(self._api.get(path, deadline=deadline, **wanted).value, f"GET {path}")
-        tasks = [_task(row) for row in rows if row.word("upid").endswith(_end_oftask_id(sid, user or self.user))]
+        tasks = [_task(row) for row in rows if row.word("upid").endswith(_end_of_upid(sid, user or self.user))]
         return tuple(sorted((task for task in tasks if task.started >= int(since)), key=lambda task: -task.started))
 
     def log(self, upid: str, node: str, deadline: Deadline | None = None) -> tuple[str, ...]:
@@ -219,7 +219,7 @@ def dead_man(sid: str, node: str, tag: str, user: str, since: int) -> tuple[Shel
         "pvenode", "task", "list", "--source", "all", "--vmid", number, "--typefilter", _restore_task_type(sid),
         "--since", str(since), "--output-format", "json",
     )  # fmt: skip
-    is_our_restore = piped(list_restores, quote("grep", "-qF", _end_oftask_id(sid, user)))
+    is_our_restore = piped(list_restores, quote("grep", "-qF", _end_of_upid(sid, user)))
     # drop the lines ``unusedN`` first: they may name volumes that aren't ours, which ``destroy`` would free
     destroy = (quote(*_delete_keys_command(UNUSED, conf)), quote(tool, "destroy", number))
     stop = ignoring_errors(quote(tool, "stop", number))
@@ -247,7 +247,7 @@ def _restore_task_type(sid: str) -> str:
     return "qmrestore" if GuestId.of(sid).is_vm else "vzrestore"
 
 
-def _end_oftask_id(sid: str, user: str) -> str:
+def _end_of_upid(sid: str, user: str) -> str:
     """Return the end of the task id of a restore to that number by that user or token."""
     return f":{_restore_task_type(sid)}:{GuestId.of(sid).number}:{user}:"
 

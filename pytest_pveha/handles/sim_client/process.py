@@ -231,7 +231,7 @@ def _completed(inventory: InventoryFile, runtime: Path, described: dict[str, Any
     if inventory.model.alerts is not None:
         if not described.get("alertmanager"):
             raise UsageError(
-                f"{inventory.path}: alerts: the simulated cluster was started without it; stop the cluster first"
+                f"{inventory.path}: alerts: the simulated cluster was started without it; stop that first"
             )
         extra["alerts"] = {"alertmanager": {"url": f"http://{loopback}:{described['alertmanager']}"}}
     supplied = inventory.supplied(extra)
