@@ -154,8 +154,8 @@ class DirectChanges:
         observer = self._observer
         if self.declared is None:
             raise UnsafeTarget(
-                f"{name} changes the cluster, and the test isn't marked destructive, so nothing changed on {target}; "
-                "use the fixture faults in a test with the mark destructive (docs/reference/fixtures.md)"
+                f"{name} changes the cluster, and the test isn't marked destructive, so nothing was changed on "
+                f"{target}; use the fixture faults in a test with the mark destructive (docs/reference/fixtures.md)"
             )
         self._permission.allow_change(self.declared, change.family, target or None)
         undo = change.undo(observer, target, arguments)
