@@ -230,9 +230,7 @@ def _completed(inventory: InventoryFile, runtime: Path, described: dict[str, Any
         extra["backup"] = {"pbs": _pbs(described["pbs"], runtime)}
     if inventory.model.alerts is not None:
         if not described.get("alertmanager"):
-            raise UsageError(
-                f"{inventory.path}: alerts: the simulated cluster was started without it; stop that first"
-            )
+            raise UsageError(f"{inventory.path}: alerts: the simulated cluster was started without it; stop that first")
         extra["alerts"] = {"alertmanager": {"url": f"http://{loopback}:{described['alertmanager']}"}}
     supplied = inventory.supplied(extra)
     return Embedded(runtime, supplied, described["pid"], described["epoch_utc"], found, described["paced"])
