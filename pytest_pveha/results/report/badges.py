@@ -57,7 +57,7 @@ def badge(result: str) -> Badge:
 
 
 def for_a_test(result: str) -> Badge:
-    """Return that badge with the word for a test, which passes. Only guests, nodes and statements are proven."""
+    """Return the badge for a test. It says that the test has passed, and not that it is proven."""
     found = badge(result)
     return replace(found, text=results.for_a_test(found.text))
 
