@@ -90,7 +90,8 @@ class _Group:
         node = ""
         if len(guests) > 1:
             node, guests = node_for(self._observer, guests, self._terms.on_recovery_node)
-        self._wanted_size = min(len(neighbours), max(self._terms.starts_together.get(one.sid, 0) for one in guests))
+        started_by_ha = max(self._terms.starts_together.get(guest.sid, 0) for guest in guests)
+        self._wanted_size = min(started_by_ha, len(neighbours))
         members = [self._member(guest) for guest in guests]
         with self._removals:
             self._restore(members, node)
