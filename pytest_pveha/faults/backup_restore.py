@@ -62,6 +62,9 @@ from pytest_pveha.terms.refusals import (
 )
 from pytest_pveha.terms.tasks import REMOVALS
 
+COPY_LASTS = 12 * 3600.0
+"""Seconds without progress after which a node removes a copy by itself."""
+
 EARLIER = 5
 """Seconds before the plan from which on tasks count as the fault's own, because clocks differ."""
 
@@ -390,7 +393,6 @@ def _number(sid: str) -> int:
 
 
 @verb
-@dry_run(GuestRestored.kind, of="guest", live=lambda test: test.marked("live_restore"))
 def guest_restored(
     faults: Faults, guest: Guest, *, live: bool = False, at_most: str = "12 h", connected: bool = False
 ) -> AbstractContextManager[RestoredCopy]:
@@ -403,6 +405,17 @@ def guest_restored(
     """
     may_connect = connected and not live and faults.run.site.may_connect_copies
     return _restored(faults.run, guest, live, parse_duration(at_most), connected=may_connect)
+
+
+@dry_run(
+    GuestRestored.kind,
+    of="guest",
+    live=lambda test: test.marked("live_restore"),
+    in_group=lambda test: "copy_of" in test.fixtures,
+)
+def planned_restore(faults: Faults, guest: Guest, live: bool, in_group: bool) -> AbstractContextManager[RestoredCopy]:
+    choice = chosen(faults.run.observer, guest)
+    return copy_of(faults.run, choice.fitted(faults.run.site) if in_group else choice, COPY_LASTS, live=live)
 
 
 @contextmanager
@@ -542,6 +555,15 @@ class Choice:
     def memory(self) -> int:
         return self.less_memory or configured_memory(self.contents.settings)
 
+    def fitted(self, site: Site) -> Choice:
+        """Return the choice with the least memory that we give its copy, if its node lacks the whole."""
+        least = least_memory(self.terms, self.guest.sid, self.memory)
+        with suppress(SiteError):  # the safety check refuses the copy then
+            free = free_memory(once_per_pass((site.cluster, free_memory), site.memory))
+            if self.memory > max(least, free.get(self.node, 0)):
+                return replace(self, less_memory=least)
+        return self
+
     @property
     def unpacked(self) -> int:
         """The bytes that its disks may take, if the backup is a compressed file; otherwise 0."""
@@ -575,6 +597,11 @@ class Choice:
             saved=settings,
             less_memory=self.less_memory,
         )
+
+
+def least_memory(terms: Restore, sid: str, configured: int) -> int:
+    """Return the bytes with which we still try a guest's copy. A command could reject a copy that is only too small."""
+    return configured if terms.of(sid).command else configured // 2
 
 
 def chosen(observer: Observer, guest: Guest, planned_node: str = "") -> Choice:

@@ -93,6 +93,10 @@ class PlannedTest(Protocol):
     def role(self) -> str:
         """See ``SuiteTest.role``."""
 
+    @property
+    def fixtures(self) -> Collection[str]:
+        """The names of its fixtures."""
+
     def marked(self, word: str) -> bool:
         """Return whether its mark ``needs`` has that argument."""
 

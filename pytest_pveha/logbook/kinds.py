@@ -1174,6 +1174,8 @@ class GroupBoot(Shape):
     """The guests that it asked for in vain, although it lacked no service that we know of."""
     load: Omitted[BootLoad | None] = None
     """That of its first boot; None if the run booted its copies one at a time."""
+    had_less_memory: Omitted[bool] = False
+    """Whether it got half of its original's memory, because its node lacked the whole."""
 
 
 @model
@@ -1290,8 +1292,8 @@ class Timed(Shape):
 
     @property
     def had_its_neighbours(self) -> bool:
-        """Whether we only saw the guest restart, so that we can't tell whether it needs another machine."""
-        return self.by == self.RESTART and self.lacked_alone is None
+        """Whether its services came up only in a restart, so that we can't tell all the machines that it needs."""
+        return self.by == self.RESTART and (self.lacked_alone is None or bool(self.lacked_alone))
 
     @property
     def shows_services(self) -> bool:

@@ -122,7 +122,7 @@ class RestoredCopy:
     cards: Cards = field(default_factory=dict, kw_only=True)
     """The addresses that the original had before the restore."""
     less_memory: int = field(default=0, kw_only=True)
-    """The bytes that it gets instead of its original's memory, or 0. Such a copy only serves others."""
+    """The bytes that it gets instead of its original's memory, or 0."""
 
     @property
     def delay(self) -> int:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import TypeVar
 
 from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import CantTell, EvidenceError, HealFailed, NotMet, NotThere, SiteError
+from pytest_pveha.errors import CantTell, EvidenceError, HealFailed, NotMet, NotThere, PreflightRefused, SiteError
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.safety.dead_man import GRACE, DeadMen
 from pytest_pveha.faults.safety.interlock import SiteSurvey
@@ -273,12 +273,18 @@ class Scenario:
         else:
             replace(line, outcome="met", saw=met.saw, low=met.low, high=met.high).write_to(self._observer.write)
 
-    def expecting(self, condition: Condition, sid: str) -> Steps[Met]:
-        """Return the step for ``side_by_side`` that expects a condition of this guest's copy. It raises if unmet."""
+    def expecting(self, condition: Condition, sid: str, excuse: PreflightRefused | None = None) -> Steps[Met]:
+        """Return the step for ``side_by_side`` that expects a condition of this guest's copy. It raises if unmet.
+
+        Args:
+            excuse: is raised in that case, and nothing is recorded against the guest.
+        """
         line = ExpectLine(condition.name, self._time_limits.limit_of(condition), code=condition.code.name, only_for=sid)
         try:
             met = yield condition
         except (NotMet, CantTell) as error:
+            if excuse is not None:
+                raise excuse from error
             self._write_failed_expectation(line, error)
             raise
         replace(line, outcome="met", saw=met.saw, low=met.low, high=met.high).write_to(self._observer.write)

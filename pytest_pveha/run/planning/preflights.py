@@ -11,7 +11,7 @@ import pytest
 
 from pytest_pveha.clock import READ
 from pytest_pveha.errors import NotMet, PreflightRefused, RuledOut, SiteError
-from pytest_pveha.faults.backup_restore import GuestRestored, guest_restored
+from pytest_pveha.faults.backup_restore import GuestRestored, planned_restore
 from pytest_pveha.faults.catalogue import Faults, by_kind
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.means import POWER_CUT
@@ -196,4 +196,4 @@ class Preflights:
                     in_force.enter_context(call)
                 return dry.faults
 
-        return once_per_plan(question, build) if question.make is guest_restored else build()
+        return once_per_plan(question, build) if question.make is planned_restore else build()

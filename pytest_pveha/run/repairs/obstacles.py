@@ -10,6 +10,7 @@ from itertools import product
 from typing import Final
 
 from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.faults.backup_restore import least_memory
 from pytest_pveha.faults.safety.objections import backups, guests
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
@@ -217,11 +218,13 @@ class Obstacles:
     def _copies(self) -> Iterator[Arrivals]:
         """Yield the copy of each HA VM whose boot only a restore can time."""
         cluster = self._cluster
+        if self.site.backups is None or (restore := self.site.backups.block.restore) is None:
+            return
         for sid in self.site.guests.sids:
             if GuestId.of(sid).is_vm and sid in cluster.guests and sid not in self.inventory.may_restart:
                 nodes = self._nodes_for_copy(cluster.guests[sid].node)
                 if room := {node: self._memory_for_copies[node] for node in nodes}:
-                    yield Arrivals(sid, {sid: cluster.guests[sid].memory}, {}, room)
+                    yield Arrivals(sid, {sid: least_memory(restore, sid, cluster.guests[sid].memory)}, {}, room)
 
     def _room_on(self, node: str, reserved: int) -> int:
         total, used = self._cluster.memory.get(node, (0, 0))

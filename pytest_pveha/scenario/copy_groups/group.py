@@ -127,7 +127,9 @@ class _Group:
         self._members[member.sid] = member
         try:
             choice = replace(chosen(self._observer, member.guest, node), is_shared=is_shared)
-            if self._may_shrink and self._room is not None:
+            if not (others or member.is_needed):
+                choice = choice.fitted(site)
+            elif self._may_shrink and self._room is not None:
                 choice = self._room.shrunk(choice, max(1, self._followers))
             if is_shared and not (member.is_needed or self._speed.may_share(choice.backup.size)):
                 self._too_slow_to_share.append(member)

@@ -5,11 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import CantTell, NoEffect, NotMet, PreflightRefused, SiteError, UnsafeTarget
 from pytest_pveha.faults.backup_restore import Choice
+from pytest_pveha.faults.safety.objections.backups import NO_MEMORY
+from pytest_pveha.handles.backup.isolation import configured_memory
 from pytest_pveha.handles.backup.neighbour import Heard
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.logbook.kinds import GroupBoot
@@ -26,7 +29,9 @@ from pytest_pveha.readiness.copies import apart, same_content, untouched
 from pytest_pveha.readiness.inside_copies import application
 from pytest_pveha.scenario.copy_groups.one_copy import OneCopy, Waiting
 from pytest_pveha.scenario.scenario import Scenario
+from pytest_pveha.terms.finding import carrying
 from pytest_pveha.terms.refusals import SITE_CHANGING, refusal
+from pytest_pveha.terms.sizes import gib
 
 _OWN_ERRORS: Final = (NotMet, CantTell, NoEffect, PreflightRefused, SiteError, UnsafeTarget)
 """These end only the copy that they concern."""
@@ -140,7 +145,7 @@ class Member(OneCopy):
     def boot(self, may_be_helped: Callable[[Member], bool]) -> Steps[None]:
         """Start the copy for the first time, and follow its boot."""
         self._queued = self._clock.now().mono - self._restored_at
-        yield from self._start(self._expect)
+        yield from self._start(partial(self._expect, excuse=self._lack_of_memory()))
         self._check(apart(self.copy))
         if not copies.differences(self._observer, self.copy):
             yield from self.follow(may_be_helped)
@@ -203,6 +208,7 @@ class Member(OneCopy):
         else:
             if line := self.watch.line(self.sid, of_copy=True):
                 queued = self._queued if alone_since else 0
+                group = replace(group, had_less_memory=bool(copy.less_memory))
                 line = replace(line, group=group, queued=queued, alone_since=alone_since)
                 replace(line, held_back=self._held_back(line.at)).write_to(self._observer.write)
             self._check(has_booted(copy, self.watch))
@@ -230,8 +236,17 @@ class Member(OneCopy):
             with self._run.only_for(self.sid):
                 self._run.check(check)
 
-    def _expect(self, condition: Condition) -> Steps[Met]:
-        return self.wait_for(condition) if self.is_needed else self.expect(condition)
+    def _expect(self, condition: Condition, excuse: PreflightRefused | None = None) -> Steps[Met]:
+        return self.wait_for(condition) if self.is_needed else self.expect(condition, excuse)
+
+    def _lack_of_memory(self) -> PreflightRefused | None:
+        """Return the refusal that explains a failed boot, if the copy has less memory than its original."""
+        copy, whole = self.copy, configured_memory(self.copy.saved)
+        if not copy.less_memory:
+            return None
+        figures = f"the copy didn't come up with {gib(copy.less_memory)}, and its original has {gib(whole)}"
+        why = NO_MEMORY(self.sid, figures, node=copy.node, needs=whole)
+        return carrying(PreflightRefused(why.text), why)
 
     def require_room(self) -> None:
         """Raise PreflightRefused if the copy was stopped because production needed its memory."""

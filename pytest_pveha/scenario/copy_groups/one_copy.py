@@ -8,7 +8,8 @@ from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.clock import READ
-from pytest_pveha.faults.backup_restore import Choice, copy_of
+from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.faults.backup_restore import COPY_LASTS, Choice, copy_of
 from pytest_pveha.handles.backup.closed_network import ClosedBridges
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe import copies
@@ -20,8 +21,6 @@ from pytest_pveha.observe.side_by_side import Steps
 from pytest_pveha.readiness.booted_copies import with_lasting_offer
 from pytest_pveha.scenario.scenario import Scenario
 
-_LASTS: Final = 12 * 3600.0
-"""Seconds without progress after which a node removes a copy by itself."""
 _GUARDS: Final = 30.0
 """Seconds between two calls of the guard during a wait."""
 
@@ -47,7 +46,7 @@ class OneCopy:
         self, choice: Choice, beside: Iterable[RestoredCopy], *, connected: bool = False, is_needed: bool = False
     ) -> None:
         """Start the restore's task; ``copy_of`` explains the arguments."""
-        restoring = copy_of(self._run, choice, _LASTS, beside=beside, connected=connected, is_needed=is_needed)
+        restoring = copy_of(self._run, choice, COPY_LASTS, beside=beside, connected=connected, is_needed=is_needed)
         self._copy = self.removal.enter_context(restoring)
         self.is_there = True
 
@@ -72,9 +71,9 @@ class OneCopy:
         self.is_there = False
         self.removal.close()
 
-    def expect(self, condition: Condition) -> Steps[Met]:
-        """Wait for the condition, and record the result for the guest's test."""
-        return self._run.expecting(self._guarded(condition), self.sid)
+    def expect(self, condition: Condition, excuse: PreflightRefused | None = None) -> Steps[Met]:
+        """Wait for the condition, and record the result for the guest's test. ``Scenario.expecting`` has ``excuse``."""
+        return self._run.expecting(self._guarded(condition), self.sid, excuse)
 
     def wait_for(self, condition: Condition) -> Steps[Met]:
         """Wait for the condition, and record nothing."""

@@ -229,6 +229,26 @@ def test_a_needed_guest_that_fits_nowhere_joins_with_less_memory():
 
 
 @pytest.mark.slow
+def test_a_guest_that_fits_nowhere_shows_its_need_with_half_its_memory():
+    large = guest("vm:101", needs="vm:102", gives_up=True, memory="80 GiB", memory_used="1 GiB")
+    outcome = restored(large, guest("vm:102", "pve2"), words=("-k", "test_restored_beside and 101", RESTORES[-1]))
+    assert verdicts(outcome) == {"vm:101": "accepted"}, outcome.output
+    group = groups(outcome)["vm:101"]
+    assert (group["needs"], group["gives_up"], group["had_less_memory"]) == (["vm:102"], True, True)
+    assert next(line.data["params"]["memory"] for line in outcome.journal if line.kind == "fault.plan") == 40 * 2**30
+
+
+@pytest.mark.slow
+def test_a_copy_that_fails_with_half_its_memory_rejects_nothing(tmp_path):
+    (defect := tmp_path / "no_start.py").write_text(NO_START)
+    large = guest("vm:101", memory="80 GiB", memory_used="1 GiB")
+    outcome = restored(large, guest("vm:102"), defects=[str(defect)])
+    assert verdicts(outcome) == {"vm:101": "not proven", "vm:102": "accepted"}, outcome.output
+    assert "the copy didn't come up with 40.0 GiB, and its original has 80.0 GiB" in " ".join(outcome.output.split())
+    assert boots(outcome)["vm:101"] is None
+
+
+@pytest.mark.slow
 def test_a_worker_that_gives_up_after_its_boot_is_found():
     worker = {"port": 0, "needs": "vm:102", "gives_up": True, "late": 45}
     outcome = restored(guest("vm:101") | {"services": [worker]}, guest("vm:102", boot_seconds=50))
