@@ -235,6 +235,12 @@ COPY_LACKS_SERVICES: Final = GapCode(
     "Its restored copy came up without {missing:listed}. It may need another machine that fails with it.",
     "Make sure that its services start at boot, and without other machines. Then back it up again.",
 )
+SMALL_COPY_LACKS_SERVICES: Final = GapCode(
+    "small-copy-lacks-services",
+    _UNPROVABLE,
+    "Its restored copy came up without {missing:listed}. It had only half its memory, because its node lacked more.",
+    "Free the memory for a whole copy on one node. Then back it up again.",
+)
 NOT_ENABLED: Final = GapCode(
     "not-enabled",
     _UNPROVABLE,

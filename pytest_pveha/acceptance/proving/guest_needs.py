@@ -19,6 +19,7 @@ from pytest_pveha.terms.versions import version_numbers
 
 SEEN_IN_A_COPY: Final = (
     gaps.COPY_LACKS_SERVICES,
+    gaps.SMALL_COPY_LACKS_SERVICES,
     gaps.NOT_ENABLED,
     gaps.NEEDS_GUEST_WITHOUT_HA,
     gaps.MAY_NEED_GUEST_WITHOUT_HA,
@@ -48,13 +49,14 @@ def lacks_something(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
         return None
     if needs.is_declared and boot.by != Timed.RESTART:
         return gaps.RESTART_UNTIMED(needs=list(needs.machines))
+    if not needs.is_declared and (gap := _lacks_a_working_guest(site, guest)):
+        return gap
     if needs.machines and not needs.is_declared:
-        if gap := _lacks_a_working_guest(site, guest):
-            return gap
         addresses = ", ".join(f'"{address}"' if ":" in address else address for address in needs.machines)
         line = f'`"{guest.sid}": {{needs: [{addresses}]}}`'
         return gaps.NEEDS_MACHINE(line, missing=missing, needs=list(needs.machines))
-    return gaps.COPY_LACKS_SERVICES(missing=missing)
+    is_small = boot.group is not None and boot.group.had_less_memory
+    return (gaps.SMALL_COPY_LACKS_SERVICES if is_small else gaps.COPY_LACKS_SERVICES)(missing=missing)
 
 
 def _lacks_a_guest(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
@@ -72,11 +74,13 @@ def _lacks_a_guest(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
 
 def _lacks_a_working_guest(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
     """Return the gap if the copy of a needed guest didn't work. The other addresses may then be harmless."""
-    if broken := [sid for sid, other in guest.needed.items() if _is_broken(other)]:
+    # of two that need each other, neither can be proven first
+    others = {sid: other for sid, other in guest.needed.items() if guest.sid not in other.needs.guests}
+    if broken := [sid for sid, other in others.items() if _is_broken(other)]:
         return gaps.NEED_UNPROVEN(needs=broken)
     copied_in = site.copied_in(guest.sid)
     then = copied_in.forecasts if copied_in else {}
-    repaired = [sid for sid in guest.needed if sid in then and _is_broken(then[sid])]
+    repaired = [sid for sid in others if sid in then and _is_broken(then[sid])]
     return gaps.NEED_CHANGED(needs=repaired) if repaired else None
 
 

@@ -266,7 +266,7 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
     if unseen := _never_seen_starting(site, proven):
         yield f"We never saw {listed(unseen, _MOST_NAMED)} start, so a slow hook script or device would add time."
     longest = max(guest.seconds for guest in proven) + LOCKS_ANEW
-    yield f"If the node restarts before HA has fenced it, guests may need up to {length(longest)}."
+    yield f"In rare cases, as when the node restarts before it is fenced, guests may need up to {length(longest)}."
     with_fewer = {guest.sid for guest in site.forecasts if guest.booted_with_fewer}
     if names := [guest.name for guest in proven if guest.sid in with_fewer and not guest.boot.had_its_neighbours]:
         yield f"{listed(names, _MOST_NAMED)} booted with fewer guests than HA may start at once, and may be slower."

@@ -156,12 +156,25 @@ def test_a_vm_whose_services_we_cant_see_is_unproven_if_it_asks_for_a_guest_outs
     assert job_restores_web(lab, guests=today(0, OTHER))
 
 
-def test_no_machine_is_blamed_while_the_copy_of_a_needed_guest_doesnt_work(lab: Lab, copied: Copied) -> None:
-    web_lacks = lacking(needs=[DB], unmet=[NAS])
+@pytest.mark.parametrize("unmet", [[NAS], []])
+def test_nothing_else_is_blamed_while_the_copy_of_a_needed_guest_doesnt_work(
+    lab: Lab, copied: Copied, unmet: list[str]
+) -> None:
+    web_lacks = lacking(needs=[DB], unmet=unmet)
     copied(web_lacks, {"boot": replace(lacking(), not_enabled=["db.service"]).to_json()})
     assert web(lab).has_gap(gaps.NEED_UNPROVEN)
     turns(lab, **answers(db={"boot": copy().to_json()}, web={"boot": web_lacks.to_json()}))
     assert (web(lab).has_gap(gaps.NEED_CHANGED), job_restores_web(lab)) == (True, True)
+
+
+def test_two_broken_guests_that_need_each_other_dont_wait_for_each_other(lab: Lab, copied: Copied) -> None:
+    copied(lacking(needs=[DB]), {"boot": lacking(needs=[WEB]).to_json()})
+    assert web(lab).has_gap(gaps.COPY_LACKS_SERVICES)
+
+
+def test_half_the_memory_may_explain_a_missing_service(lab: Lab, copied: Copied) -> None:
+    copied(lacking(had_less_memory=True))
+    assert (web(lab).state, web(lab).has_gap(gaps.SMALL_COPY_LACKS_SERVICES)) == (State.UNPROVABLE, True)
 
 
 def test_a_job_tries_again_with_a_new_consent_if_a_need_could_not_join(lab: Lab, copied: Copied) -> None:
@@ -182,6 +195,7 @@ def test_after_the_proposed_line_a_restart_is_due_and_proves_the_guest(lab: Lab,
     turns(lab, **answers(web={"boot": merged(lacking(unmet=[NAS]), restart()).to_json(), "expected": [130, 215]}))
     assert web(lab).state is State.PROVEN
     assert f"For web, the time holds only while {NAS} can be reached." in lab.record()["answer"]["limits"]
+    assert "We saw db and web boot only beside running guests" in lab.record()["answer"]["limits"]
     declare(lab)
     assert web(lab).has_gap(gaps.NEEDS_MACHINE)
 

@@ -21,6 +21,8 @@ from tests.support.lasting_site import in_fork, wait
 _PATIENCE = 900
 """Seconds after which a guest stays away."""
 _SETTLES = 300
+_IDLES = 800
+"""Seconds after which the LRM of a node without guests is idle, and can take its lock again."""
 _KEPT_FREE = 4 * GIB
 
 
@@ -41,6 +43,10 @@ def keep_apart(world: World, rule: str, sids: str) -> None:
     assert world.spec.version >= "9", f"Proxmox VE {world.spec.version} has no HA rules."
     world.add_rule(next(iter(world.nodes)), "resource-affinity", rule, {"affinity": "negative", "resources": sids})
     wait(world, _SETTLES)
+
+
+def guests_needed_by(world: World, sid: str) -> list[str]:
+    return [need for need in needs_of(world.guest_of(sid)) if need.startswith(("vm:", "ct:"))]
 
 
 def make_it_retry(world: World, sid: str) -> None:
@@ -84,7 +90,7 @@ def crowd(world: World) -> list[str]:
     for guest in sorted(_under_ha(world), key=lambda guest: guest.spec.uses):
         if guest.sid not in paired:
             _move(world, guest, fullest)
-    wait(world, _SETTLES)
+    wait(world, _IDLES)
     return [guest.sid for guest in _under_ha(world) if guest.config_node != homes.get(guest.sid)]
 
 

@@ -132,7 +132,7 @@ class OwnerWithNeeds(Owner):
         for rule, sids in rules:
             take(f"the rule {rule}", self.site.call, changes.keep_apart, rule, sids)
         for line in _LINE.findall(advice):
-            take(line, self._add_line, line)
+            take(line, self._add_line, sid, line)
         for options in _RESTART.findall(advice):
             take(f"the restarts that the plan offers for {sid}", self._allow, ["plan", SITE, *shlex.split(options)])
         if "Make its service retry" in advice and not rules:  # none is proposed, or HA hasn't taken it
@@ -140,10 +140,16 @@ class OwnerWithNeeds(Owner):
         if "`systemctl enable " in advice:
             take(f"systemctl enable in {sid}", self.site.call, changes.enable_services, sid)
 
-    def _add_line(self, line: str) -> None:
+    def _add_line(self, sid: str, line: str) -> bool:
+        """The line is for a guest that needs no more than the record knows. Return whether that is so."""
+        (boot,) = (row["boot"] for row in self.record.stored["come_back"]["guests"] if row["guest"] == sid)
+        known = {*boot["group"].get("needs", ()), *boot["group"].get("unmet", ())}
+        if not known.issuperset(self.site.call(changes.guests_needed_by, sid)):
+            return False
         inventory = self.inventory
         inventory["backup"]["restore"].setdefault("guests", {}).update(YAML(typ="safe").load(line))
         self.site.write_inventory(inventory)
+        return True
 
     def _new_steps(self) -> Iterator[list[str]]:
         """Yield the commands of each step that is worth a try: a run is due, or the owner has mended its guests."""

@@ -23,6 +23,8 @@ KEPT = (
     119303,  # the slowest restore, beside copies that lack a service
     119308,  # a VM without an agent that needs another guest
     119516,  # a restart proves a guest that needs a NAS, and other boots slow it down
+    119807,  # a database that fits only with half its memory
+    119816,  # guests that were only restarted, for lack of memory
 )
 
 
