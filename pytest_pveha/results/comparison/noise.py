@@ -33,6 +33,8 @@ WORST_FIRST: Final[tuple[State, ...]] = ("worse", "watch", "better", "same", "ne
 
 LEAST: Final = 0.15
 """The least change that counts, as a part of the earlier median."""
+_UNCHANGED: Final = 0.05
+"""Medians that differ by no more than this part show a reader no change."""
 EVENTS: Final = 2
 """The least number of events of a run that must show a change, unless it is drastic."""
 DRASTIC: Final = 2.0
@@ -148,7 +150,7 @@ def _compared(of: str, earlier: Sequence[Sample], now: Sequence[Sample]) -> Comp
     elif better_events >= EVENTS:
         state = "better"
     before, after = _medians(pairs)
-    if worse_events and before == after:  # most values are as they were, often 0, and would hide the few that changed
+    if worse_events and abs(after - before) <= before * _UNCHANGED:  # most values would hide the few that changed
         before, after = _medians([pair for pair in pairs if _direction(pair.sample, pair.earlier)])
     return Compared(of, state, unit, before, after, worse_events or better_events)
 

@@ -165,6 +165,11 @@ def test_downtime_is_compared_with_the_same_test_if_it_hit_the_guest_then_too(be
     assert one(earlier, [sample(159, f"test {n}", of="downtime", fault=fault) for n in (1, 2)]).state == state
 
 
+def test_a_slower_event_is_never_shown_as_a_gain() -> None:
+    row = one(EARLIER, [sample(value, f"event {number}") for number, value in enumerate((26.0, 20.0, 19.5))])
+    assert (row.state, row.now) == ("watch", 26.0)
+
+
 def test_one_changed_value_among_many_equal_ones_is_the_one_that_is_shown() -> None:
     earlier = [sample(20.0, str(event)) for event in range(3)]
     row = one(earlier, [sample(20.0, "a"), sample(20.0, "b"), sample(30.0, "c")])
