@@ -166,7 +166,8 @@ def _until_it_responds(facts: RunFacts, evacuation: TestFacts, sid: str, outage:
             if earliest_start <= outage.began_by:
                 continue
             is_in_vain = "Silent" in left_as or (bool(left_as) and stay.has_ended)
-            if response is None and is_in_vain:  # that process never served, so the outage goes on
+            is_migrated = touches(stay.begin, live_migrations(test, sid))
+            if response is None and (is_in_vain or is_migrated):  # that process never served, so the outage goes on
                 continue
             spell = ValuePeriod(begin, response or stay.begin)
             return Downtime(spell, spell.shortest, spell.longest, "move" if response else "process")

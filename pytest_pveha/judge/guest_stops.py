@@ -169,12 +169,10 @@ def _next_loss(test: TestFacts, node: str, since: int) -> int | None:
 
 
 def _watched_to_the_end(test: TestFacts, node: str) -> bool:
-    """Return whether the node's processes were still read after the last heal, or at the end of a step with moves."""
+    """Return whether the node's processes were still read at the test's end. Guests go home after the last heal."""
     readings = test.sampled(PROCESSES + node)
-    if test.moves:
-        return bool(readings) and readings[-1].answer == "good"
-    healed = max((fault.healed_at or NEVER for fault in _tried(test)), default=0)
-    return any(streak.answer == "good" and streak.last_end >= healed for streak in readings)
+    healed = 0 if test.moves else max((fault.healed_at or NEVER for fault in _tried(test)), default=0)
+    return bool(readings) and readings[-1].answer == "good" and readings[-1].last_end >= healed
 
 
 def _how_it_ended(test: TestFacts, sid: str, node: str, stay: ValuePeriod, next_start: Span | None) -> str:

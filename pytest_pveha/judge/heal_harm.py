@@ -18,7 +18,8 @@ from pytest_pveha.logbook.open_runs import open_changes
 from pytest_pveha.terms.guest_id import GuestId, is_guest
 from pytest_pveha.terms.placement import Placement, node_in, on_any_node, seen_name
 
-_RUNNING = ("started", "migrate", "relocate")
+_MOVING = ("migrate", "relocate")
+_RUNNING = ("started", *_MOVING)
 """HA's states of a guest that runs, or did until its move began. It leaves a lost node in other states."""
 
 
@@ -85,12 +86,14 @@ def _nodes_in_turn(sid: str, of_the_run: Sequence[Line], of_heals: Sequence[Line
         at_home = Placement("started", _first_node(sid, of_the_run))
         first_looks = len(list(takewhile(lambda place: place == at_home, places)))
         return nodes[first_looks:]
-    params = move.params or {}
+    params, at_crash = move.params or {}, _node_at_crash(sid, of_the_run)
+    if places and places[0].state in _MOVING and at_crash not in ("", nodes[0]):
+        nodes = nodes[1:]  # HA names the source for a round longer, and the run has counted that move
     if not nodes and _told(of_heals, f"responds/{sid}"):  # the heal has watched it on its way home
         nodes.append(str(params.get("target") or ""))
     if any(state == ChangeLine.UNDONE for state in _states_of(move.change, of_heals)):
         nodes.append(str(params.get("home") or ""))
-    return [_node_at_crash(sid, of_the_run), *nodes]
+    return [at_crash, *nodes]
 
 
 def _first_node(sid: str, of_the_run: Sequence[Line]) -> str:

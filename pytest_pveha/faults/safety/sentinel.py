@@ -209,7 +209,8 @@ class Sentinel:
         for fault in self._standing:
             if fault.undone is None and now >= fault.until:
                 what = _names([fault.reach])
-                raise StopAsked(f"{what} has been broken for longer than was declared, so we heal it at once")
+                lasted = "a fault has lasted" if what == or_nobody(()) else f"{what} has been broken"
+                raise StopAsked(f"{lasted} for longer than was declared, so we heal it at once")
         self._note_returned_nodes(view, now)
         self._check_membership(view)
         self._check_services(view)

@@ -234,7 +234,8 @@ def moved_container_dies(site: Site) -> None:
     died: set[str] = set()
 
     def started(guest: Guest, node: Node, seconds: float) -> None:
-        if not died:
+        is_moved = guest.sid in site.world.pmxcfs.store.resources and node.name != guest.spec.node
+        if guest.kind == "ct" and is_moved and not died:
             died.add(guest.sid)
             site.after(60.0, partial(site.world.kill_guest, guest.vmid, node.name), on=node)
 

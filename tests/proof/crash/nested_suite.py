@@ -60,7 +60,7 @@ def test_clean_reboot_in_maintenance(victim, guests, faults, run):
         run.hold("1 min")
         with faults.clean_reboot(victim, at_most=LIMIT):
             run.hold("30 s")
-        run.hold("30 s")
+        run.hold("10 s")  # the reboot has taken more than four of the six minutes
 
 
 @pytest.mark.destructive(blast="two nodes", expected="10 min", breaks=["power-cut"])

@@ -40,6 +40,12 @@ AWAY, HOME = change("moved", VM), change("moved", VM, "undone")
         pytest.param([AWAY, runs_on(VM, "pve2")], [HOME], (0, 1), id="brought home without HA"),
         pytest.param([AWAY, runs_on(VM, "pve1")], [HOME], (0, 0), id="it never left"),
         pytest.param([AWAY, runs_on(VM, "pve1")], [*service(VM, "started@pve2"), HOME], (0, 2), id="it was leaving"),
+        pytest.param(
+            [AWAY, runs_on(VM, "pve1")],
+            [*service(VM, "migrate@pve2", "started@pve1"), HOME],
+            (0, 0),
+            id="it had just come home",
+        ),
         pytest.param([AWAY, runs_on(VM, "pve2")], [change("stopped", VM), HOME], (1, 0), id="shut down to move"),
         pytest.param([change("stopped", VM)], [change("stopped", VM)], (0, 0), id="the run had stopped it"),
         pytest.param([runs_on(VM, "pve1")], service(VM, "fence@pve1", "started@pve2"), (0, 0), id="HA's recovery"),
