@@ -203,7 +203,9 @@ def _with_others(guest: GuestRecovery) -> Iterator[str]:
         yield f"HA may start {together} guests there at once."
     if guest.stretch >= 1:
         yield f"So we count {length(boot.high + guest.stretch)} for its boot."
-    if needs.guests and not needs.gives_up:
+    if needs.guests and not (needs.gives_up or needs.resumes):
+        yield f"It has asked for {listed(needs.guests)}, so it counts as back no sooner."
+    elif needs.guests and not needs.gives_up:
         yield f"It waits for {listed(needs.guests)}, and is back {length(needs.resumes)} later."
     elif needs.guests and not guest.may_give_up:
         yield f"It needs {listed(needs.guests)}. Its time holds only while HA's rules keep them apart."

@@ -3,8 +3,8 @@
 A lucky order of starts would hide both. So no copy reaches another at first, and one that comes up needs nothing. One
 that lacks a service gets only the guests that it has asked for, and only after its hold. It may then ask for more.
 
-We don't know the ports of a VM without an agent. It gets the guests that it has asked for, and then a restart. It has
-needed them if that opens a further port. If it can't get one of them, we can't tell whether it needs that.
+We don't know the services of a VM without an agent, so it may need each guest that it asks for. It gets those, and then
+a restart. It has given up if only that opens a further port.
 """
 
 from __future__ import annotations
@@ -42,8 +42,6 @@ class _Story:
     resumes: float = 0.0
     ports: set[int] = field(default_factory=set)
     """All that it has opened so far."""
-    has_opened_more: bool = False
-    """Whether it has opened a further port since its first connection."""
     also_asked: Collection[str] = ()
     """The guests that it had asked for when it came up alone."""
 
@@ -124,10 +122,7 @@ class Needs:
         """Return what the copy has shown, among so many that were started at once."""
         story = self._story(member)
         needs, unmet = set(story.peers.values()), self._asked_in_vain(member)
-        has_needed = bool(needs)
-        if member.has_unknown_ports:  # a peer that doesn't work can't show that it isn't needed
-            has_needed = story.has_opened_more or any(peer.lacks_a_service for peer in self.with_peers([member]))
-        if not (has_needed or unmet or member.lacks_a_service):
+        if not (needs or unmet or member.lacks_a_service):
             return GroupBoot(copies, also_asked=sorted(story.also_asked))
         for address, request in self._asked(member).items():
             if address in story.peers:
@@ -196,7 +191,6 @@ class Needs:
                 if member.ports <= story.ports:
                     continue
                 story.ports |= member.ports
-                story.has_opened_more = True
                 story.gives_up |= member.was_restarted
             if self._has_waited(member):
                 story.resumes = self._time_to_resume(member)

@@ -257,7 +257,7 @@ def test_a_worker_that_gives_up_after_its_boot_is_found():
 
 
 @pytest.mark.slow
-def test_a_vm_without_an_agent_needs_a_guest_only_if_that_opens_a_further_port():
+def test_a_vm_without_an_agent_may_need_each_guest_that_it_asks_for():
     outcome = restored(
         guest("vm:101", needs="vm:104", agent=False),
         guest("vm:102", needs="vm:104", gives_up=True, agent=False),
@@ -268,9 +268,9 @@ def test_a_vm_without_an_agent_needs_a_guest_only_if_that_opens_a_further_port()
         within="4 min",
     )
     found = {sid: (group.get("needs"), group.get("gives_up")) for sid, group in groups(outcome).items()}
-    assert [found[f"vm:10{number}"] for number in (1, 2, 3)] == [(["vm:104"], None), (["vm:104"], True), (None, None)]
-    assert found["vm:105"] == (["vm:106"], None)  # that one never works, so we can't tell
-    assert groups(outcome)["vm:103"]["also_asked"] == ["vm:104"]
+    assert [found[f"vm:10{number}"] for number in (1, 2, 3)] == [(["vm:104"], gives) for gives in (None, True, None)]
+    assert found["vm:105"] == (["vm:106"], None)
+    assert ["resumes" in groups(outcome)[sid] for sid in ("vm:101", "vm:103")] == [True, False]
     assert boots(outcome)["vm:103"]["high"] < 30
 
 

@@ -25,6 +25,7 @@ KEPT = (
     119516,  # a restart proves a guest that needs a NAS, and other boots slow it down
     119807,  # a database that fits only with half its memory
     119816,  # guests that were only restarted, for lack of memory
+    119915,  # a VM without an agent whose need is broken
 )
 
 
