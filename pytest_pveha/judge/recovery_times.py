@@ -528,7 +528,7 @@ def _boots_of_copies(test: TestFacts) -> Iterator[tuple[str, Timed]]:
             services=reports[-1].services if reports else None,
             settings=_pairs(fault.params.get("boot_settings")),
             slow_start=_slow_start(test, str(fault.params.get("copy"))),
-            group=reports[-1].group if reports else None,
+            group=next((line.group for line in reversed(test.boots) if line.of_copy and line.guest == sid), None),
         )
         if reports and reports[-1].alone_since:  # HA may spread the guests, so only the part without the others is sure
             boot = replace(boot, low=min(boot.low, seconds_down(max(0, responded_from - reports[-1].alone_since))))

@@ -1191,7 +1191,7 @@ class BootLine(LineData):
     """Whether its system had finished the boot. Otherwise it was still booting when we stopped waiting."""
     services: Omitted[Services | None] = None
     afterwards: Omitted[bool] = False
-    """Whether we looked only at the end of a test that may have restarted it. Then ``at`` times no boot."""
+    """Whether ``at`` times no boot: we looked only at the end of a test, or saw nothing of a copy's system."""
     closed_at: Omitted[int] = 0
     """When a port that the guest itself had offered before was last seen closed (mono ns); 0 if none was."""
     group: Omitted[GroupBoot | None] = None

@@ -61,7 +61,8 @@ def judge_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any])
         remarks.append(f"{mark} after {seconds_up(longest):.1f} s")
 
     took = times[-1]
-    if boot and params.get(_WITH_SERVICES) and _last_wait_for(test, marks[-1]).code == COPY_BOOTS:
+    ends_with_boot = params.get(_WITH_SERVICES) and _last_wait_for(test, marks[-1]).code == COPY_BOOTS
+    if boot and ends_with_boot and not boot.afterwards:
         if why := _why_not_back(boot):
             took = replace(took, value=None, high=None, censored=True, lacks=why)
         else:

@@ -15,7 +15,7 @@ from pytest_pveha.faults.safety.objections.backups import NO_MEMORY
 from pytest_pveha.handles.backup.isolation import configured_memory
 from pytest_pveha.handles.backup.neighbour import Heard
 from pytest_pveha.handles.guests.guest import Guest
-from pytest_pveha.logbook.kinds import GroupBoot
+from pytest_pveha.logbook.kinds import BootLine, GroupBoot
 from pytest_pveha.observe import copies
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.boot_watch import BootWatch
@@ -206,11 +206,12 @@ class Member(OneCopy):
         if self.watch is None:
             self._check(boot_ends(copy))  # it says at once which settings the copy lacks
         else:
-            if line := self.watch.line(self.sid, of_copy=True):
-                queued = self._queued if alone_since else 0
-                group = replace(group, had_less_memory=bool(copy.less_memory))
-                line = replace(line, group=group, queued=queued, alone_since=alone_since)
-                replace(line, held_back=self._held_back(line.at)).write_to(self._observer.write)
+            # a firewall may have hidden its boot, but not what it has asked for
+            untimed = BootLine(self.sid, of_copy=True, at=self.watch.at, afterwards=True)
+            line = self.watch.line(self.sid, of_copy=True) or untimed
+            group = replace(group, had_less_memory=bool(copy.less_memory))
+            line = replace(line, group=group, queued=self._queued if alone_since else 0, alone_since=alone_since)
+            replace(line, held_back=self._held_back(line.at)).write_to(self._observer.write)
             self._check(has_booted(copy, self.watch))
         for check in (same_content(copy), *application(copy), untouched(copy)):
             self._check(check)

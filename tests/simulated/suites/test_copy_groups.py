@@ -275,6 +275,16 @@ def test_a_vm_without_an_agent_may_need_each_guest_that_it_asks_for():
 
 
 @pytest.mark.slow
+def test_a_firewall_hides_neither_the_needs_of_a_copy_nor_its_group():
+    hidden = guest("vm:101", needs=["vm:102", "vm:103"], agent=False, firewall=True)
+    outcome = restored(hidden, guest("vm:102"), guest("vm:103", ha=False), within="4 min")
+    assert set(verdicts(outcome).values()) == {"accepted"}, outcome.output
+    boot = boots(outcome)["vm:101"]
+    assert (boot["group"]["needs"], boot["group"]["unmet"], boot["shared"]["copies"]) == (["vm:102"], ["vm:103"], 2)
+    assert (boot["high"] < 30, "ended" in boot, "unfinished" in boot) == (True, False, False)
+
+
+@pytest.mark.slow
 def test_we_cant_tell_whether_a_vm_without_an_agent_needs_a_guest_outside_ha():
     outcome = restored(
         guest("vm:101", needs="vm:104", agent=False),

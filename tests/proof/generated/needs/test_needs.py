@@ -26,6 +26,7 @@ KEPT = (
     119807,  # a database that fits only with half its memory
     119816,  # guests that were only restarted, for lack of memory
     119915,  # a VM without an agent whose need is broken
+    119917,  # a VM whose firewall hides its ports, and that needs a guest outside HA
 )
 
 
