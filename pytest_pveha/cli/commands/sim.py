@@ -201,7 +201,7 @@ def _tell(site: Embedded, inventory: InventoryFile, speed: float) -> None:
     known.write_text("".join(hosts), encoding="utf-8")
     authorization = shlex.quote(f"Authorization: PVEAPIToken={api.token_id}=")
     say(f"SIMULATED cluster {inventory.name}, at {speed:g} times real time; process {site.pid}")
-    say(f"credentials, for this cluster only: {site.runtime}")
+    say(f"credentials, for this site only: {site.runtime}")  # scripts read the folder from this line
     say("Ctrl-C ends it.")
     for endpoint, (name, node) in zip(api.endpoints, site.inventory.model.nodes.items(), strict=True):
         say()
