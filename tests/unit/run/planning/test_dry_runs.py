@@ -35,7 +35,7 @@ def test_the_arguments_fit_the_verb(kind: str, monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.setattr(preflights, "_guest", MagicMock())
     monkeypatch.setattr(preflights.Preflights, "_is_of_kind", lambda *_: True)
     needs = (disks_of_one_node, paths_of_one_node)
-    test = stand_in(Declared(breaks=(kind,)), PARAMS, needs, role="", marked=lambda word: False)
+    test = stand_in(Declared(breaks=(kind,)), PARAMS, needs, role="", marked=lambda word: False, fixtures=())
 
     asked = preflights.Preflights(Played().observer, lambda reach: ())
     assert asked._dry_run_refusals(test, TARGETS.get(dry_run.of, "vault")) == ()
