@@ -600,7 +600,10 @@ class Choice:
 
 
 def least_memory(terms: Restore, sid: str, configured: int) -> int:
-    """Return the bytes with which we still try a guest's copy. A command could reject a copy that is only too small."""
+    """Return the least memory that we give a guest's copy, in bytes.
+
+    A guest with a ``command`` keeps all its memory. The command might fail with less, and so reject a good backup.
+    """
     return configured if terms.of(sid).command else configured // 2
 
 

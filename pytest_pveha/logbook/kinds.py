@@ -1175,7 +1175,7 @@ class GroupBoot(Shape):
     load: Omitted[BootLoad | None] = None
     """That of its first boot; None if the run booted its copies one at a time."""
     had_less_memory: Omitted[bool] = False
-    """Whether it got half of its original's memory, because its node lacked the whole."""
+    """Whether the copy got only half its memory, because its node had too little free."""
 
 
 @model

@@ -34,7 +34,7 @@ WORST_FIRST: Final[tuple[State, ...]] = ("worse", "watch", "better", "same", "ne
 LEAST: Final = 0.15
 """The least change that counts, as a part of the earlier median."""
 _UNCHANGED: Final = 0.05
-"""Medians that differ by no more than this part show a reader no change."""
+"""Two medians look the same to a reader if they differ by at most this fraction."""
 EVENTS: Final = 2
 """The least number of events of a run that must show a change, unless it is drastic."""
 DRASTIC: Final = 2.0

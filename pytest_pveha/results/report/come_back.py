@@ -192,7 +192,7 @@ def _with_others(guest: GuestRecovery) -> Iterator[str]:
     """Yield with how many guests it has booted, what it needs, and the conditions of its time."""
     boot, needs, together = guest.boot, guest.needs, guest.outlook.starts_together
     if boot and boot.group and boot.group.had_less_memory:
-        yield "Its copy got half its memory, because its node lacked the whole."
+        yield "Its copy got only half its memory, because its node had too little free."
     if boot is None or boot.missing:
         return
     if guest.booted_with > 1:

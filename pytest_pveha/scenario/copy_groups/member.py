@@ -241,7 +241,7 @@ class Member(OneCopy):
         return self.wait_for(condition) if self.is_needed else self.expect(condition, excuse)
 
     def _lack_of_memory(self) -> PreflightRefused | None:
-        """Return the refusal that explains a failed boot, if the copy has less memory than its original."""
+        """Return the refusal to raise if the copy doesn't boot; None if it has all its memory."""
         copy, whole = self.copy, configured_memory(self.copy.saved)
         if not copy.less_memory:
             return None

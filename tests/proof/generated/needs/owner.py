@@ -141,7 +141,7 @@ class OwnerWithNeeds(Owner):
             take(f"systemctl enable in {sid}", self.site.call, changes.enable_services, sid)
 
     def _add_line(self, sid: str, line: str) -> bool:
-        """The line is for a guest that needs no more than the record knows. Return whether that is so."""
+        """Add the line, unless the guest has a need that the record doesn't name. Return whether we added it."""
         (boot,) = (row["boot"] for row in self.record.stored["come_back"]["guests"] if row["guest"] == sid)
         known = {*boot["group"].get("needs", ()), *boot["group"].get("unmet", ())}
         if not known.issuperset(self.site.call(changes.guests_needed_by, sid)):
