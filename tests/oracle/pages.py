@@ -174,14 +174,14 @@ def _run_and_record(run: Path, folder: Path, *, healthy: bool) -> Iterator[Viola
 def _covers_whom_it_says(folder: Path) -> Iterator[Violation]:
     """A promised time holds for each proven guest, and "your guests" leaves none out."""
     answer, record = _html(folder / "acceptance.html").answer, json.loads(_read(folder / "acceptance.json"))
-    promised = _first(r" back within (.*?)\. You allow", answer)
+    promised = _first(r" (?:back|running again) within (.*?)\. You allow", answer)
     if not promised:
         return
     states, guests = _states(folder / "acceptance.json"), record["come_back"]["guests"]
     proven = [guest for guest in guests if states.get(guest["guest"]) == "proven"]
     if late := [guest["guest"] for guest in proven if guest["expected"][1] > seconds_of(promised)]:
         yield Violation("untrue-answer", f"{late} may take longer than this says: {answer}")
-    if "your guests are back" in answer and len(proven) < len(guests):
+    if "If a node fails, your guests are " in answer and len(proven) < len(guests):
         yield Violation("untrue-answer", f"Only {len(proven)} of {len(guests)} guests are proven: {answer}")
     if "failed" in states.values():
         yield Violation("untrue-answer", f"Something has failed, and the record still promises: {answer}")

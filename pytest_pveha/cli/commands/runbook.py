@@ -52,7 +52,9 @@ def run(options: argparse.Namespace) -> int:
     status = read_status(options.reports, inventory, None, LiveClock().utc())
     answer = owners_answer(status)
     stall = stalls.in_short([stall for run in status.evidence.fresh_runs for stall in run.verdict.stalls])
-    signed = Signed(signed_times(status), answer.limits, stall) if answer and answer.within else Signed({}, "", stall)
+    signed = Signed({}, "", stall)
+    if answer and answer.within:
+        signed = Signed(signed_times(status), answer.limits, stall, answer.without_services)
     with visited(inventory, probes=False) as site:
         content = draft(inventory, site, past, signed)
     _refuse_taken(path)  # somebody may have saved it meanwhile

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import math
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -49,6 +49,8 @@ class Signed:
     limits: str
     stall: str
     """The longest stall of writes in the tests, as a clause."""
+    without_services: Collection[str] = ()
+    """The guests of which the record promises only that they run."""
 
 
 def draft(inventory: InventoryFile, site: Site, past: History, signed: Signed) -> bytes:

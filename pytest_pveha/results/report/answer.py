@@ -64,6 +64,8 @@ class Answer:
     """The guest that takes as long as ``within``."""
     slowest_unproven: SlowGuest | None = None
     """A guest without a proof that may take longer than that."""
+    without_services: Sequence[str] = ()
+    """The ids of the proven guests of which the lead promises only that they run."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +95,8 @@ class _Proven(NamedTuple):
     rto: float
     boot: Timed
     only_agent: bool
+    with_services: bool
+    """Whether we saw all its services come up, and could tell which machines they need."""
 
 
 class _Late(NamedTuple):
@@ -119,15 +123,18 @@ def answer(site: KnownSite) -> Answer | None:
         limits = words.joined(_may_take(unproven), *_without_ha(site))
         return Answer(lead, _measured_so_far(site), limits, slowest_unproven=unproven)
     slowest = max(proven, key=lambda guest: (guest.seconds, -guest.rto))
-    lead = f"If a node fails, {_who(site, proven)} back within {length(slowest.seconds)}. {_allowed(slowest, proven)}"
+    seen_less = [guest for guest in proven if not guest.with_services]
+    state = "running again" if seen_less else "back"
+    promise = f"If a node fails, {_who(site, proven)} {state} within {length(slowest.seconds)}."
     return Answer(
-        lead=lead,
+        lead=words.joined(promise, _allowed(slowest, proven), _services(proven, seen_less)),
         basis=_basis(site),
         limits=words.joined(*_limits(site, proven, unproven)),
         within=slowest.seconds,
         rto=slowest.rto,
         slowest_proven=slowest.name,
         slowest_unproven=unproven,
+        without_services=tuple(guest.sid for guest in seen_less),
     )
 
 
@@ -167,7 +174,9 @@ def _proven_guests(site: KnownSite) -> list[_Proven]:
         if forecast.boot is None or not forecast.outlook.restarts or forecast.latest > rto:
             continue
         only_agent = forecast.in_time is InTime.ONLY_AGENT
-        proven.append(_Proven(guest.id, guest.name, math.ceil(forecast.latest), rto, forecast.boot, only_agent))
+        with_services = forecast.shows_services and not forecast.boot.had_its_neighbours
+        seconds = math.ceil(forecast.latest)
+        proven.append(_Proven(guest.id, guest.name, seconds, rto, forecast.boot, only_agent, with_services))
     return proven
 
 
@@ -205,6 +214,15 @@ def _allowed(slowest: _Proven, proven: Sequence[_Proven]) -> str:
     if all(guest.rto == slowest.rto for guest in proven):
         return f"You allow {limit(slowest.rto)}."
     return f"You allow {limit(slowest.rto)} for the slowest. The others meet their own limits."
+
+
+def _services(proven: Sequence[_Proven], seen_less: Sequence[_Proven]) -> str:
+    """Return whose services the lead promises; empty if it promises all."""
+    if not seen_less:
+        return ""
+    if len(seen_less) == len(proven):
+        return f"We can't promise {'its' if len(proven) == 1 else 'their'} services."
+    return f"We promise their services too, except in {listed([guest.name for guest in seen_less], _MOST_NAMED)}."
 
 
 def _basis(site: KnownSite) -> str:
@@ -251,7 +269,7 @@ def _measured_so_far(site: KnownSite) -> str:
 
 
 def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None) -> Iterator[str]:
-    """Yield a sentence for each limit of the answer: unproven guests and nodes, and what "back" means."""
+    """Yield a sentence for each limit of the answer: unproven guests and nodes, and what we didn't see."""
     covered = {guest.sid for guest in proven}
     if others := [guest.name for guest in site.of(Kind.GUEST) if guest.id not in covered]:
         yield f"That isn't proven for {listed(others, _MOST_NAMED)}."
@@ -262,7 +280,7 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
     yield from _conditions(site, proven)
     yield from _untested_nodes(site)
     if by_agent := [guest.name for guest in proven if guest.only_agent]:
-        yield f"For {listed(by_agent, _MOST_LIMITED)}, “back” means only a first sign of life, such as a ping."
+        yield f"For {listed(by_agent, _MOST_LIMITED)}, we timed only a first sign of life, such as a ping."
     if unseen := _never_seen_starting(site, proven):
         yield f"We never saw {listed(unseen, _MOST_NAMED)} start, so a slow hook script or device would add time."
     longest = max(guest.seconds for guest in proven) + LOCKS_ANEW

@@ -94,7 +94,7 @@ def _calculated_lanes(answer: Answer) -> Iterator[Lane]:
     """Yield the forecasts for the slowest proven guest, and for a guest that may be slower or would be late."""
     if answer.within is not None:
         within = durations.length(answer.within)
-        calculated = f"calculated: back within {within}"
+        calculated = f"calculated: within {within}"
         labels = (f"slowest proven guest, {calculated}", calculated, f"calculated: {within}", within)
         promised = Bar(0.0, answer.within, "calculated", labels)
         yield Lane(answer.slowest_proven, (promised,), answer.rto)

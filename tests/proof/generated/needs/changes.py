@@ -136,7 +136,7 @@ def _make_master(world: World, master: str) -> None:
 def _cut(world: World, node: str, has_memory: bool) -> dict[str, Return]:
     _make_master(world, node)
     away = [guest for guest in _under_ha(world) if node in guest.processes]
-    returns = {guest.sid: Return(inf, inf, has_memory, bool(needs_of(guest))) for guest in away}
+    returns = {guest.sid: Return(inf, inf, has_memory) for guest in away}
     world.mains(node, False)
     for second in range(1, _PATIENCE):
         world.timeline.run_until(world.timeline.now + SECOND)

@@ -51,6 +51,7 @@ class Audit:
             "guests": len(self.returns),
             "proven": len(self.proven),
             "provable": len(self.provable),
+            "without_services": self.record.stored["answer"]["without_services"],
             "needless_gaps": {sid: reasons.get(sid) for sid in sorted(self.provable - self.proven)},
             "late": {sid: [signed[sid], self.returns[sid].serves] for sid in services.late(self.record, self.returns)},
         }

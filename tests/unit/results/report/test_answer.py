@@ -7,7 +7,7 @@ import pytest
 from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.stored_come_back import GuestComeBack
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
-from pytest_pveha.logbook.kinds import Timed
+from pytest_pveha.logbook.kinds import Services, Timed
 from pytest_pveha.results.report.answer import KnownSite, SlowGuest, answer
 from pytest_pveha.results.report.causes import GuestNames
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
@@ -16,8 +16,9 @@ from tests.support import report_samples as samples
 POWER_CUT = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
 
 
-def forecast(name, latest=218, *, boots=(0, 13), ended=True, **changes):
-    boot = Timed(*boots, "r1", Timed.RESTART, ended=ended).to_json()
+def forecast(name, latest=218, *, boots=(0, 13), ended=True, compared=True, lacked_alone=(), **changes):
+    services = Services([22], compared=compared)
+    boot = Timed(*boots, "r1", Timed.RESTART, ended=ended, services=services, lacked_alone=lacked_alone).to_json()
     row = {"guest": name, "name": name, "ha": True, "result": "accepted", "in_time": "yes", "nodes": ["pve2"]}
     row |= {"why": "", "doubt": "", "shown": {}, "boot": boot, "expected": [120, latest], "rto": 300}
     return GuestRecovery.of(GuestComeBack.from_json(row | changes), {"other": Timed(120, 121)})
@@ -38,6 +39,18 @@ def test_the_time_is_that_of_the_slowest_guest_and_rounded_up():
     assert told.lead == "If a node fails, your guests are back within 3 min 38 s. You allow 5 min."
     assert (told.within, told.rto) == (218, 300)
     assert all(part in told.basis for part in ("a test guest", "2 min 18 s", "13 s", "calculated"))
+
+
+@pytest.mark.parametrize("less", [{"ended": False}, {"compared": False}, {"lacked_alone": None}])
+def test_the_lead_promises_only_the_services_that_a_copy_has_shown(less):
+    """An agent, a VM without one, and a restart beside running guests show less."""
+    told = answer(site(forecast("web"), forecast("db", **less)))
+    assert told.lead == (
+        "If a node fails, your guests are running again within 3 min 38 s. You allow 5 min. "
+        "We promise their services too, except in db."
+    )
+    assert told.without_services == ("db",)
+    assert answer(site(forecast("db", **less))).lead.endswith("We can't promise its services.")
 
 
 @pytest.mark.parametrize("state", [State.MISSING, State.UNPROVABLE, State.EXCEPTED])
