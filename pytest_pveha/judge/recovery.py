@@ -154,9 +154,7 @@ class GuestRecovery:
     @property
     def shows_services(self) -> bool:
         """Whether its time holds for all its services. They wait for what we didn't see of the guests that it needs."""
-        boots = [guest.boot or Timed() for guest in self.needed.values()]
-        knows_its_needs = all(boot.shows_services and not boot.had_its_neighbours for boot in boots)
-        return self.boot is not None and self.boot.shows_services and knows_its_needs
+        return all(guest.boot and guest.boot.leaves_no_doubt for guest in (self, *self.needed.values()))
 
     @property
     def not_kept_apart(self) -> list[str]:

@@ -1301,6 +1301,16 @@ class Timed(Shape):
         return self.ended and self.services is not None and self.services.is_complete
 
     @property
+    def also_asked(self) -> Sequence[str]:
+        """The guests that its copy asked for while its services ran. We can't see whether those work without them."""
+        return self.group.also_asked if self.group else ()
+
+    @property
+    def leaves_no_doubt(self) -> bool:
+        """Whether all its services came up, and we know which guests they need."""
+        return self.shows_services and not (self.had_its_neighbours or self.also_asked)
+
+    @property
     def shows_system(self) -> bool:
         """Whether we saw more of the boot than an agent's or an address's first response."""
         return self.ended or self.unfinished

@@ -235,6 +235,12 @@ COPY_LACKS_SERVICES: Final = GapCode(
     "Its restored copy came up without {missing:listed}. It may need another machine that fails with it.",
     "Make sure that its services start at boot, and without other machines. Then back it up again.",
 )
+NEEDS_DID_NOT_HELP: Final = GapCode(
+    "needs-did-not-help",
+    _UNPROVABLE,
+    "Its restored copy came up without {missing:listed}, even when it could reach {needs:listed}.",
+    "Check whether these guests wait for each other, or for another one. Let one start by itself, and back it up again.",
+)
 SMALL_COPY_LACKS_SERVICES: Final = GapCode(
     "small-copy-lacks-services",
     _UNPROVABLE,

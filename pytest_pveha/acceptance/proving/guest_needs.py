@@ -20,6 +20,7 @@ from pytest_pveha.terms.versions import version_numbers
 SEEN_IN_A_COPY: Final = (
     gaps.COPY_LACKS_SERVICES,
     gaps.SMALL_COPY_LACKS_SERVICES,
+    gaps.NEEDS_DID_NOT_HELP,
     gaps.NOT_ENABLED,
     gaps.NEEDS_GUEST_WITHOUT_HA,
     gaps.MAY_NEED_GUEST_WITHOUT_HA,
@@ -55,8 +56,11 @@ def lacks_something(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
         addresses = ", ".join(f'"{address}"' if ":" in address else address for address in needs.machines)
         line = f'`"{guest.sid}": {{needs: [{addresses}]}}`'
         return gaps.NEEDS_MACHINE(line, missing=missing, needs=list(needs.machines))
-    is_small = boot.group is not None and boot.group.had_less_memory
-    return (gaps.SMALL_COPY_LACKS_SERVICES if is_small else gaps.COPY_LACKS_SERVICES)(missing=missing)
+    if boot.group is not None and boot.group.had_less_memory:
+        return gaps.SMALL_COPY_LACKS_SERVICES(missing=missing)
+    if needs.guests:
+        return gaps.NEEDS_DID_NOT_HELP(missing=missing, needs=list(needs.guests))
+    return gaps.COPY_LACKS_SERVICES(missing=missing)
 
 
 def _lacks_a_guest(site: Evidence, guest: GuestRecovery) -> ProofGap | None:

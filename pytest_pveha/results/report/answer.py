@@ -174,9 +174,8 @@ def _proven_guests(site: KnownSite) -> list[_Proven]:
         if forecast.boot is None or not forecast.outlook.restarts or forecast.latest > rto:
             continue
         only_agent = forecast.in_time is InTime.ONLY_AGENT
-        with_services = forecast.shows_services and not forecast.boot.had_its_neighbours
         seconds = math.ceil(forecast.latest)
-        proven.append(_Proven(guest.id, guest.name, seconds, rto, forecast.boot, only_agent, with_services))
+        proven.append(_Proven(guest.id, guest.name, seconds, rto, forecast.boot, only_agent, forecast.shows_services))
     return proven
 
 
@@ -275,8 +274,6 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
         yield f"That isn't proven for {listed(others, _MOST_NAMED)}."
     yield _may_take(slower)
     yield from _without_ha(site)
-    if asking := _asking_for_guests_without_ha(site, proven):
-        yield f"The services of {listed(asking, _MOST_NAMED)} ask for a guest without HA, and may not work without it."
     yield from _conditions(site, proven)
     yield from _untested_nodes(site)
     if by_agent := [guest.name for guest in proven if guest.only_agent]:
@@ -288,11 +285,19 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
     with_fewer = {guest.sid for guest in site.forecasts if guest.booted_with_fewer}
     if names := [guest.name for guest in proven if guest.sid in with_fewer and not guest.boot.had_its_neighbours]:
         yield f"{listed(names, _MOST_NAMED)} booted with fewer guests than HA may start at once, and may be slower."
+    yield from _doubts_about_services(proven)
+
+
+def _doubts_about_services(proven: Sequence[_Proven]) -> Iterator[str]:
+    """Yield the reasons for which the lead leaves out the services of some guests."""
     if never_alone := [guest.name for guest in proven if guest.boot.had_its_neighbours]:
         yield unseen_needs(never_alone, _MOST_LIMITED)
-    with_all_services = {guest.sid for guest in site.forecasts if guest.shows_services}
-    if seen_less := [guest.name for guest in proven if guest.sid not in with_all_services]:
+    if seen_less := [guest.name for guest in proven if not guest.boot.shows_services]:
         yield unseen_services(seen_less, len(proven), _MOST_LIMITED)
+    if asking := [guest.name for guest in proven if guest.boot.also_asked]:
+        yield f"The services of {listed(asking, _MOST_LIMITED)} ask for other guests, and may not work without them."
+    if needing := [guest.name for guest in proven if guest.boot.leaves_no_doubt and not guest.with_services]:
+        yield f"The services of {listed(needing, _MOST_LIMITED)} need a guest whose services we can't promise."
 
 
 def _conditions(site: KnownSite, proven: Sequence[_Proven]) -> Iterator[str]:
@@ -324,12 +329,6 @@ def _never_seen_starting(site: KnownSite, proven: Sequence[_Proven]) -> list[str
     timed_by_copy = {guest.sid: guest.name for guest in proven if guest.boot.by != Timed.RESTART}
     never_seen = [guest.sid for guest in site.forecasts if guest.outlook.start_unseen]
     return [timed_by_copy[sid] for sid in never_seen if sid in timed_by_copy]
-
-
-def _asking_for_guests_without_ha(site: KnownSite, proven: Sequence[_Proven]) -> list[str]:
-    """Return the names of those whose copies asked for such a guest, although all their services ran."""
-    under_ha = {guest.id for guest in site.of(Kind.GUEST)}
-    return [guest.name for guest in proven if guest.boot.group and not under_ha.issuperset(guest.boot.group.also_asked)]
 
 
 def _without_ha(site: KnownSite) -> Iterator[str]:

@@ -211,10 +211,12 @@ def _with_others(guest: GuestRecovery) -> Iterator[str]:
         yield f"It needs {listed(needs.guests)}. Its time holds only while HA's rules keep them apart."
     elif needs.guests:
         yield f"It needs {listed(needs.guests)}, and may give up if it starts first."
-    elif boot.group and boot.group.also_asked:
-        yield f"Its services ran without {listed(boot.group.also_asked)}, for which it has asked."
-    elif boot.group and boot.lacked_alone is not None and not (boot.lacked_alone or boot.group.unmet):
+    elif (
+        boot.group and boot.lacked_alone is not None and not (boot.lacked_alone or boot.group.unmet or boot.also_asked)
+    ):
         yield "It needs no other machine."
+    if boot.also_asked:
+        yield f"Its services started without {listed(boot.also_asked)}, but they ask for that, and may need it."
     if outside := guest.outlook.outside_needs:
         yield f"Its time holds only while it can reach {listed(outside)}, as the inventory says."
 

@@ -124,10 +124,13 @@ class Needs:
         needs, unmet = set(story.peers.values()), self._asked_in_vain(member)
         if not (needs or unmet or member.lacks_a_service):
             return GroupBoot(copies, also_asked=sorted(story.also_asked))
+        also_asked: set[str] = set()
         for address, request in self._asked(member).items():
             if address in story.peers:
                 for router in self._having(request.via, member):
                     (needs if router in self._observer.site.guests.sids else unmet).add(router)
+            else:
+                also_asked.update(self._having(address, member))
         resumes = story.resumes
         if len(story.holds) > 1:  # we haven't seen how long it works between two needs
             resumes += member.after_first_response
@@ -138,6 +141,7 @@ class Needs:
             gives_up=story.gives_up and not member.lacks_a_service,
             waited=round(min(story.holds, default=0.0), 1),
             resumes=0.0 if story.gives_up else round(resumes, 1),
+            also_asked=sorted(also_asked - needs - unmet),
         )
 
     # --- the two kinds of round

@@ -257,6 +257,14 @@ def test_a_worker_that_gives_up_after_its_boot_is_found():
 
 
 @pytest.mark.slow
+def test_a_worker_that_asks_for_more_after_the_last_port_is_noted():
+    services = [{"port": 8080, "needs": "vm:102"}, {"port": 0, "needs": ["vm:102", "vm:103"]}]
+    outcome = restored(guest("vm:101") | {"services": services}, guest("vm:102"), guest("vm:103"))
+    group = groups(outcome)["vm:101"]
+    assert (group["needs"], group["also_asked"]) == (["vm:102"], ["vm:103"]), outcome.output
+
+
+@pytest.mark.slow
 def test_a_vm_without_an_agent_may_need_each_guest_that_it_asks_for():
     outcome = restored(
         guest("vm:101", needs="vm:104", agent=False),

@@ -17,7 +17,6 @@ from pytest_pveha.acceptance.repetition import due_steps
 from pytest_pveha.acceptance.untested import rows
 from pytest_pveha.logbook.kinds import GroupBoot, GuestOutlook, RecoveryTimes, Services, Timed
 from pytest_pveha.results.history.present_site import HaGuest
-from pytest_pveha.results.report.answer import unseen_services
 from pytest_pveha.terms.completeness import Kind, State
 from tests.unit.acceptance.conftest import NODES, NOW, POWER, Lab
 from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, UNTIMED, answers, restored, spared, turns
@@ -73,11 +72,21 @@ def test_a_guest_that_waits_is_signed_with_its_need_and_without_a_caveat(lab: La
     assert not [row for row in rows(lab.combined()) if WEB in row[1] or "guest" in row[1]]
 
 
-@pytest.mark.parametrize("of_db", [replace(copy(), services=Services([22])), restart()])
-def test_page_one_names_a_guest_if_we_saw_less_of_its_need(lab: Lab, copied: Copied, of_db: Timed) -> None:
+@pytest.mark.parametrize("of_db", [replace(copy(), services=Services([22])), restart(), copy(also_asked=[OTHER])])
+def test_no_service_is_promised_if_those_of_its_need_are_not(lab: Lab, copied: Copied, of_db: Timed) -> None:
     copied(copy(needs=[DB]), {"boot": of_db.to_json()})
-    assert web(lab).state is State.PROVEN
-    assert unseen_services(["web"], 2 if of_db.shows_services else 1, 3) in lab.record()["answer"]["limits"]
+    answer = lab.record()["answer"]
+    assert (web(lab).state, list(answer["without_services"])) == (State.PROVEN, [DB, WEB])
+    assert "The services of web need a guest" in answer["limits"]
+
+
+@pytest.mark.parametrize("asked", [DB, OTHER])
+def test_a_service_that_runs_but_asks_for_another_guest_is_not_promised(lab: Lab, copied: Copied, asked: str) -> None:
+    """A worker without a port runs long before it reaches its database, with HA or without."""
+    copied(copy(also_asked=[asked]))
+    answer = lab.record()["answer"]
+    assert (web(lab).state, list(answer["without_services"])) == (State.PROVEN, [WEB])
+    assert answer["lead"].endswith("except in web.")
 
 
 def test_only_a_guest_that_booted_with_fewer_keeps_the_caveat(lab: Lab, copied: Copied) -> None:
@@ -169,7 +178,7 @@ def test_nothing_else_is_blamed_while_the_copy_of_a_needed_guest_doesnt_work(
 
 def test_two_broken_guests_that_need_each_other_dont_wait_for_each_other(lab: Lab, copied: Copied) -> None:
     copied(lacking(needs=[DB]), {"boot": lacking(needs=[WEB]).to_json()})
-    assert web(lab).has_gap(gaps.COPY_LACKS_SERVICES)
+    assert web(lab).gap == gaps.NEEDS_DID_NOT_HELP(missing=lacking().missing, needs=[DB])
 
 
 def test_half_the_memory_may_explain_a_missing_service(lab: Lab, copied: Copied) -> None:
