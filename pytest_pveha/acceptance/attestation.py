@@ -72,7 +72,7 @@ def _closing(status: Status) -> Iterator[str]:
     if first_day not in (None, str(status.evidence.today)):
         yield f"The oldest exception was given on {first_day}."
     yield f"This acceptance is valid until {status.until}."
-    yield "It ends earlier if a node is updated, added or removed, a tested setting changes, or a node gets more guests."
+    yield "It ends earlier if a node is updated, added, removed or given more guests, or if a tested setting changes."
 
 
 def _not_seen(status: Status) -> Iterator[str]:

@@ -239,7 +239,7 @@ NEEDS_DID_NOT_HELP: Final = GapCode(
     "needs-did-not-help",
     _UNPROVABLE,
     "Its restored copy came up without {missing:listed}, even when it could reach {needs:listed}.",
-    "Check whether these guests wait for each other, or for another one. Let one start by itself, and back it up again.",
+    "Check whether these guests wait for each other. Let one start by itself, and back it up again.",
 )
 SMALL_COPY_LACKS_SERVICES: Final = GapCode(
     "small-copy-lacks-services",

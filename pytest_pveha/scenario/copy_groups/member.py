@@ -15,6 +15,7 @@ from pytest_pveha.faults.safety.objections.backups import NO_MEMORY
 from pytest_pveha.handles.backup.isolation import configured_memory
 from pytest_pveha.handles.backup.neighbour import Heard
 from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.guests.guest_sockets import LINUX_RANGE
 from pytest_pveha.logbook.kinds import BootLine, GroupBoot
 from pytest_pveha.observe import copies
 from pytest_pveha.observe.answer import Answer, no, yes
@@ -89,9 +90,11 @@ class Member(OneCopy):
 
     @property
     def ports(self) -> set[int]:
-        """The ports that it had opened at the last look."""
+        """The ports that it had opened at the last look. Dynamic ones change with each boot, so we renumber them."""
         services = self.watch.services if self.watch else None
-        return set(services.ports if services else ())
+        ports = services.ports if services else ()
+        fixed = {port for port in ports if port < LINUX_RANGE.start}
+        return fixed.union(LINUX_RANGE[: len(ports) - len(fixed)])
 
     @property
     def has_no_room(self) -> bool:

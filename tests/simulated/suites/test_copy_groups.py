@@ -283,6 +283,14 @@ def test_a_vm_without_an_agent_may_need_each_guest_that_it_asks_for():
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("gives_up", [False, True])
+def test_only_a_further_dynamic_port_shows_that_a_vm_without_an_agent_gave_up(gives_up):
+    services = [{"port": 55000, "random_port": True}, {"port": 50000, "needs": "vm:102", "gives_up": gives_up}]
+    outcome = restored(guest("vm:101", agent=False) | {"services": services}, guest("vm:102"), within="4 min")
+    assert groups(outcome)["vm:101"].get("gives_up", False) is gives_up
+
+
+@pytest.mark.slow
 def test_a_firewall_hides_neither_the_needs_of_a_copy_nor_its_group():
     hidden = guest("vm:101", needs=["vm:102", "vm:103"], agent=False, firewall=True)
     outcome = restored(hidden, guest("vm:102"), guest("vm:103", ha=False), within="4 min")
