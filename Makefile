@@ -174,32 +174,21 @@ corpus-results: $(VENV)/dev.stamp
 	$(BIN)/python -m tests.corpus.journals
 
 # --- the virtual environment ------------------------------------------------------------------------------------
-# Made again whenever what it is made from has changed. The distribution's Python where it is 3.11 or newer, for one that
-# was compiled without profile-guided optimisation takes up to a fifth more; else the newest. PYTHON=… names another.
-# If that Python has a pip, it installs a current one, which is twice as fast as the one that comes with Python 3.11.
+# Made again whenever what it is made from has changed. PYTHON=… names the interpreter.
+
+IS_RECENT := import sys; sys.exit(sys.version_info < (3, 15))
+PYTHON ?= $(if $(shell command -v python3.15),python3.15,python3)
 
 define MAKE_VENV
-@if ! $(BIN)/python -c '' 2>/dev/null; then \
-  python=; old=; \
-  for each in $(or $(PYTHON),/usr/bin/python3 python3.14 python3.13 python3.12 python3.11 python3); do \
-    $$each -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || continue; \
-    if $$each -c 'import ensurepip, venv' 2>/dev/null; then python=$$each; break; fi; \
-    old=$$each; \
-  done; \
-  if [ -z "$$python" ] && [ -n "$$old" ]; then \
-    echo "$$old cannot make virtual environments; as root: apt-get install python3-venv" >&2; exit 1; \
-  elif [ -z "$$python" ]; then \
-    echo "Python 3.11 or newer is needed, and was not found ($(or $(PYTHON),python3) is $$($(or $(PYTHON),python3) --version 2>&1 | head -1))." >&2; \
-    echo "Debian 12 and Ubuntu 24.04 have it: apt-get install python3-venv. Or name one: make $(or $(MAKECMDGOALS),demo) PYTHON=/path/to/python3.12" >&2; \
+@if ! $(BIN)/python -c '$(IS_RECENT)' 2>/dev/null; then \
+  if ! $(PYTHON) -c '$(IS_RECENT)' 2>/dev/null; then \
+    echo "Python 3.15 or newer is needed, and $(PYTHON) is $$($(PYTHON) --version 2>&1 | head -1)." >&2; \
+    echo "Install it, for example with: uv python install 3.15. Or name one: make $(or $(MAKECMDGOALS),demo) PYTHON=/path/to/python3.15" >&2; \
     exit 1; \
   fi; \
-  echo "making $(VENV) with $$($$python --version)"; \
-  rm -rf $(VENV) && $$python -m venv --without-pip $(VENV) || exit 1; \
-  if $$python -m pip --help 2>/dev/null | grep -q -e '--python '; then \
-    $$python -m pip --python $(BIN)/python $(QUIETLY) $(INSTALL) requirements-pip.lock; \
-  fi; \
+  echo "making $(VENV) with $$($(PYTHON) --version)"; \
+  rm -rf $(VENV) && $(PYTHON) -m venv $(VENV) || { rm -rf $(VENV); exit 1; }; \
 fi
-@test -x $(BIN)/pip3 || $(BIN)/python -m ensurepip --default-pip >/dev/null
 endef
 
 # pip uses one CPU, so our own files are compiled meanwhile. If that fails, they are compiled when they are imported.
@@ -219,14 +208,13 @@ $(VENV)/dev.stamp: requirements-dev.lock $(VENV)/run.stamp
 
 # --- upkeep -----------------------------------------------------------------------------------------------------
 
-COMPILE := uv pip compile --quiet --no-config --universal --generate-hashes --python-version 3.11 --no-header --no-annotate
+COMPILE := uv pip compile --quiet --no-config --universal --generate-hashes --python-version 3.15 --no-header --no-annotate
 
 pages: $(VENV)/dev.stamp
 	$(BIN)/python docs/update_tables.py
 	$(BIN)/python docs/update_blocks.py
 
 lock:
-	echo pip | $(COMPILE) --upgrade - -o requirements-pip.lock >/dev/null
 	echo 'hatchling>=1.27' | $(COMPILE) --upgrade pyproject.toml - -o requirements.lock >/dev/null
 	$(COMPILE) --upgrade --extra dev -c requirements.lock pyproject.toml -o requirements-dev.lock >/dev/null
 

@@ -39,7 +39,7 @@ def commit(package: Path) -> str:
             subprocess.run([*git, *words], capture_output=True, check=True, timeout=30).stdout
             for words in (["rev-parse", "HEAD"], ["status", "--porcelain", "--untracked-files=no"])
         )
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return ""
     return head.decode()[:_DIGITS] + ("-dirty" if changed else "")
 

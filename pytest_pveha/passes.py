@@ -22,15 +22,13 @@ import threading
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from pytest_pveha.errors import AuthRefused, ProtocolError
 
 if TYPE_CHECKING:
     from pytest_pveha.clock import Instant
 
-K = TypeVar("K", bound=Hashable)
-T = TypeVar("T")
 
 KEPT: Final = 120 * 10**9
 """Nanoseconds after which a pass asks again."""
@@ -135,7 +133,7 @@ def awaiting_answers() -> Iterator[None]:
         _thread.open, _thread.latest = saved
 
 
-def once_per_pass(question: Hashable, ask: Callable[[], T]) -> T:
+def once_per_pass[T](question: Hashable, ask: Callable[[], T]) -> T:
     """Call ``ask`` and cache its result under ``question`` in the open pass, if there is one. Don't modify the result.
 
     A refusal is an answer too, and is raised again. Workers that ask the same at the same time each send it: on a
@@ -165,24 +163,24 @@ def is_planning() -> bool:
     return _thread.open is not None and _thread.open.includes_inner
 
 
-def once_per_plan(question: Hashable, ask: Callable[[], T]) -> T:
+def once_per_plan[T](question: Hashable, ask: Callable[[], T]) -> T:
     """Call ``ask``. Cache its result like ``once_per_pass``, but only in a plan's pass, and never cache an error."""
     # only a plan's pass includes the passes that are opened inside it
     if (current := _thread.open) is None or not current.includes_inner:
         return ask()
     try:
         return once_per_pass(question, ask)
-    except (AuthRefused, ProtocolError):
+    except AuthRefused, ProtocolError:
         current.answers.pop(question, None)
         raise
 
 
-def as_of(clock: _Clock, ask: Callable[[], T]) -> tuple[Instant, T]:
+def as_of[T](clock: _Clock, ask: Callable[[], T]) -> tuple[Instant, T]:
     """Return when the site was asked, and what ``ask`` returns. That is earlier than now if the pass has answered."""
     return _dated(clock.now(), ask)
 
 
-def _dated(now: Instant, ask: Callable[[], T]) -> tuple[Instant, T]:
+def _dated[T](now: Instant, ask: Callable[[], T]) -> tuple[Instant, T]:
     """Call ``ask``. Return when its oldest cached answer was read from the site, or else ``now``; and its result."""
     reused = [] if _thread.open is None else _thread.open.reused
     reused_before = len(reused)
@@ -190,7 +188,7 @@ def _dated(now: Instant, ask: Callable[[], T]) -> tuple[Instant, T]:
     return min([now, *reused[reused_before:]], key=lambda moment: moment.mono), value
 
 
-def in_parallel(things: Iterable[K], ask: Callable[[K], T], *, at_once: int = AT_ONCE) -> dict[K, T]:
+def in_parallel[K: Hashable, T](things: Iterable[K], ask: Callable[[K], T], *, at_once: int = AT_ONCE) -> dict[K, T]:
     """Call ``ask`` for each thing, in threads if a pass is open. Return thing → result, in the order of ``things``.
 
     ``ask`` only reads, and notes nothing in the observer. After an error no further question begins, and the error

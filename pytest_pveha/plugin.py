@@ -124,7 +124,7 @@ def pytest_load_initial_conftests(early_config: pytest.Config, parser: pytest.Pa
         _refuse_lost_config(early_config)
     try:
         parser.addoption("--inventory", metavar="FILE", dest="pveha_plain_inventory", help="as --pveha-inventory")
-    except (argparse.ArgumentError, ValueError):  # another plugin has registered it
+    except argparse.ArgumentError, ValueError:  # another plugin has registered it
         return
 
 

@@ -107,7 +107,7 @@ R_co = TypeVar("R_co", bound=Requirement, covariant=True)
 
 
 @dataclass(frozen=True, slots=True)
-class StatusOf(Generic[R_co]):
+class StatusOf(Generic[R_co]):  # noqa: UP046 (mypy wouldn't infer the covariance)
     """The state of a site's acceptance at one moment."""
 
     evidence: Evidence

@@ -52,7 +52,7 @@ def signing_key_of(folder: Path) -> str | None:
     """Return the fingerprint in the folder's signature; None if it has none that can be read."""
     try:
         return sshsig.parse((folder / SIGNATURE).read_text(encoding="utf-8")).fingerprint
-    except (EvidenceError, OSError, ValueError):
+    except EvidenceError, OSError, ValueError:
         return None
 
 
@@ -216,6 +216,6 @@ def _has_no_result(folder: Path) -> bool:
         if {MANIFEST, "verdict.json"} & {path.name for path in folder.iterdir()}:
             return False
         lines = read(journal, tolerant_tail=True) if is_plain_file(journal) else []
-    except (EvidenceError, OSError):
+    except EvidenceError, OSError:
         return False
     return all(line.kind != "test.close" for line in lines)

@@ -50,9 +50,7 @@ from pytest_pveha.staging.trials.catalogue import plan_trials
 from pytest_pveha.terms.pasting import shell_word
 
 
-def ask_site(
-    inventory: InventoryFile, keep_look: Callable[[PresentSite], None]
-) -> Generator[PreflightAnswer, None, None]:
+def ask_site(inventory: InventoryFile, keep_look: Callable[[PresentSite], None]) -> Generator[PreflightAnswer]:
     """Yield an answer for each endpoint, each rule and each readiness check.
 
     Causes come before their consequences: first this machine, then the ways into the site, then the cluster itself.

@@ -50,7 +50,7 @@ def _is_here(word: str) -> bool:
     """Return whether the argument names an existing file or folder, or a test in one."""
     try:
         return Path(file_of(word)).exists()
-    except (OSError, ValueError):  # a long expression for -k is no file name
+    except OSError, ValueError:  # a long expression for -k is no file name
         return False
 
 

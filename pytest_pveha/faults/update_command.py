@@ -89,5 +89,5 @@ class UpdateCommand:
         """None while it runs, and if this machine went down meanwhile."""
         try:
             return int((self.folder / "exit-code").read_text())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None

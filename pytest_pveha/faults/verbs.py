@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Hashable, Mapping
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, Protocol
 
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.handles.guests.guest import Nodes
@@ -70,10 +70,7 @@ class Faults:
         def __getattr__(self, name: str) -> Callable[..., Any]: ...
 
 
-Verb = TypeVar("Verb", bound=Callable[..., object])
-
-
-def verb(function: Verb) -> Verb:
+def verb[Verb: Callable[..., object]](function: Verb) -> Verb:
     """Register a function as the method of ``faults`` that has its name. Its first argument is ``faults`` itself."""
     name = function.__name__
     if hasattr(Faults, name):
@@ -120,7 +117,9 @@ DRY_RUNS: Final[dict[str, DryRun]] = {}
 """Kind of fault → its dry run. A fault without one refuses only for what may change until its turn."""
 
 
-def dry_run(*kinds: str, of: Target, **arguments: Callable[[PlannedTest], Hashable]) -> Callable[[Verb], Verb]:
+def dry_run[Verb: Callable[..., object]](
+    *kinds: str, of: Target, **arguments: Callable[[PlannedTest], Hashable]
+) -> Callable[[Verb], Verb]:
     """Register a verb, or a function that calls verbs, as the dry run of these kinds of fault."""
 
     def register(make: Verb) -> Verb:

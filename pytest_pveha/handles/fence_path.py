@@ -206,7 +206,7 @@ def _document(out: str) -> dict[str, object]:
     """Return the JSON object in the output, as a Redfish service prints it; empty if there is none."""
     try:
         value = json.loads(out[out.find("{") : out.rfind("}") + 1])
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return value if isinstance(value, dict) else {}
 

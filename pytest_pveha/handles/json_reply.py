@@ -9,11 +9,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pytest_pveha.errors import ProtocolError
-
-_T = TypeVar("_T")
 
 _NEEDED: Final = "\0needed"
 _NAME: Final = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9.-]{0,251}[A-Za-z0-9])?")
@@ -176,9 +174,9 @@ def of_type(rows: Iterable[JsonObject], *types: str) -> list[JsonObject]:
     return [row for row in rows if row.values.get("type") in types]
 
 
-def once(pairs: Iterable[tuple[str, _T]], where: str) -> dict[str, _T]:
+def once[T](pairs: Iterable[tuple[str, T]], where: str) -> dict[str, T]:
     """Return the pairs as a dictionary. ProtocolError if a key occurs twice, because one value would be lost."""
-    values: dict[str, _T] = {}
+    values: dict[str, T] = {}
     for key, item in pairs:
         if key in values:
             raise ProtocolError(f"{where}: {key[:60]!r} is there twice")

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from pytest_pveha.clock import READ, SECOND, Clock, Deadline, Instant, seconds_left
 from pytest_pveha.errors import ProtocolError, SiteError
@@ -68,9 +68,6 @@ _UPTIME = re.compile(
     rf"(?P<boot_id>{_UUID.pattern})\n(?P<seconds>[0-9]{{1,12}}\.[0-9]{{2}}) [0-9]{{1,15}}\.[0-9]{{2}}\n?"
 )
 _EPOCH = re.compile(rb"-?[0-9]{1,11}(?:\.[0-9]{1,9})?\n?")
-
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,7 +190,7 @@ def _addresses(node: str, result: CommandResult) -> frozenset[str]:
         for link in json.loads(text):
             if "UP" in link.get("flags", ()):
                 addresses += [ip_address(_address(row["local"])) for row in link.get("addr_info", ())]
-    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+    except ValueError, TypeError, KeyError, AttributeError, RecursionError:
         raise ProtocolError(f"node {node}: `ip addr show` printed {text.strip()[:60]!r}, expected addresses") from None
     return frozenset(str(address) for address in addresses if not (address.is_loopback or address.is_link_local))
 
@@ -430,7 +427,7 @@ class Node:
             raise ProtocolError(f"node {self.name}: `{quote(*words)}` ended with {result.exit_status}: {text[:200]}")
         return result.exit_status == 0, " ".join(text.split())[:200]
 
-    def ask(self, deadline: Deadline | None, reading: Reading[T]) -> T:
+    def ask[T](self, deadline: Deadline | None, reading: Reading[T]) -> T:
         """Run the reading's command; return the parsed answer. ProtocolError if it isn't one."""
         result = self.ssh.run(reading.line(math.ceil(seconds_left(deadline)) + 1), deadline=deadline, reads=True)
         return reading.read(self.name, result)

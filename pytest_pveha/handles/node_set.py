@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
 
 from pytest_pveha.errors import SiteError, Unnamed
 from pytest_pveha.handles.node import Node
 from pytest_pveha.passes import in_parallel
-
-T = TypeVar("T")
 
 
 class Nodes:
@@ -37,11 +34,11 @@ class Nodes:
         gone = {node.name for node in others}
         return Nodes(node for node in self if node.name not in gone)
 
-    def each(self, ask: Callable[[Node], T]) -> dict[str, T]:
+    def each[T](self, ask: Callable[[Node], T]) -> dict[str, T]:
         """Return each node's answer by its name. In a pass all are asked at the same time; see ``in_parallel``."""
         return in_parallel(self._members, lambda name: ask(self._members[name]), at_once=len(self))
 
-    def tried(self, ask: Callable[[Node], T]) -> dict[str, T | SiteError]:
+    def tried[T](self, ask: Callable[[Node], T]) -> dict[str, T | SiteError]:
         """Return what ``each`` does, with the error in place of an answer that a node didn't give."""
 
         def attempt(node: Node) -> T | SiteError:
@@ -52,7 +49,7 @@ class Nodes:
 
         return self.each(attempt)
 
-    def answering(self, ask: Callable[[Node], T]) -> dict[str, T]:
+    def answering[T](self, ask: Callable[[Node], T]) -> dict[str, T]:
         """Return what ``each`` does, without the nodes that gave no answer."""
         return {name: answer for name, answer in self.tried(ask).items() if not isinstance(answer, SiteError)}
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.shell import ShellLine, all_of, each_of, ignoring_errors, one_of, quote, with_ending
@@ -23,11 +23,9 @@ _ENDED = re.compile(rb"pveha  ended ([0-9]{1,3})\n")
 _QUOTED = 160
 """Characters of a command in a message. Summaries shorten long messages, and the node's error must still be in them."""
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Reading(Generic[T]):
+class Reading[T]:
     """A command that only reads, and the parser of its result.
 
     Args:
@@ -78,7 +76,7 @@ class Answers:
         self._node = node
         self._answers = answers
 
-    def of(self, reading: Reading[T]) -> T:
+    def of[T](self, reading: Reading[T]) -> T:
         """Return the answer to that reading; ProtocolError if it failed."""
         return reading.read(self._node, self._answers[reading])
 

@@ -77,7 +77,7 @@ class Asserts:
         return result
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_setup(self, item: pytest.Item) -> Generator[None, None, None]:
+    def pytest_runtest_setup(self, item: pytest.Item) -> Generator[None]:
         """Treat a failed assert in a fixture alike, because it goes into the evidence too."""
         with _reworded(item):
             return (yield)

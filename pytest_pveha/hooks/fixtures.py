@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
 import pytest
 
@@ -52,8 +51,6 @@ from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.left_out import MASTER_NOT_MOVED
 from pytest_pveha.terms.pytest_ids import without_target
-
-Value = TypeVar("Value")
 
 _BUDGETS = pytest.StashKey[dict[str, restores.Budget]]()
 """On pytest's config: each restore test's function → its budget in this run."""
@@ -312,7 +309,7 @@ def _choose(
         return cast, {judge.id: facts.skips(judge, cast[0]) for judge in sharing_tests if is_single(role)}
 
 
-def _once_per_event(request: pytest.FixtureRequest, name: str, compute: Callable[[], Value]) -> Value:
+def _once_per_event[Value](request: pytest.FixtureRequest, name: str, compute: Callable[[], Value]) -> Value:
     """Return ``compute()``. The tests that judge one event share its first result, from before the fault."""
     event = happening(request)
     return compute() if event is None else event.once(name, compute)

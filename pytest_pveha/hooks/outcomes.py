@@ -123,7 +123,7 @@ class Outcomes:
             item.session.shouldfail = why
 
     @pytest.hookimpl(wrapper=True, trylast=True)  # inside pytest's own wrappers, which must see every setup begin
-    def pytest_runtest_setup(self, item: pytest.Item) -> Generator[None, None, None]:
+    def pytest_runtest_setup(self, item: pytest.Item) -> Generator[None]:
         """Open the test in the journal; refuse a destructive one unless consent and readiness checks allow it."""
         run, test = self._run, suite_test(item)
         if run is not None:
@@ -365,7 +365,7 @@ class Outcomes:
             raise event.error
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, None, None]:
+    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None]:
         """After the test's body heal and audit the site, close the test in the journal, and raise its verdict."""
         run, test = self._run, suite_test(item)
         if run is None or test is None:

@@ -642,7 +642,7 @@ class Progress:
             reporter.summary_stats = lambda: None
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_terminal_summary(self, terminalreporter: Any) -> Generator[None, None, None]:
+    def pytest_terminal_summary(self, terminalreporter: Any) -> Generator[None]:
         """Keep other plugins from announcing their files in the run's folder: the ending names its report."""
         run, write_sep = self._config.stash.get(OPEN_RUN, None), terminalreporter.write_sep
         if run is None or self.verbose:

@@ -145,7 +145,7 @@ class RunSession:
     # --- before the first test ---------------------------------------------------------------------------------
 
     @pytest.hookimpl(wrapper=True)
-    def pytest_collection_finish(self, session: pytest.Session) -> Generator[None, None, None]:
+    def pytest_collection_finish(self, session: pytest.Session) -> Generator[None]:
         """Print a plan without pytest's tree of the collected tests, and let pytest count as the run does."""
         option = self._config.option
         # a plan only collects, but pytest must not print its tree meanwhile
@@ -503,7 +503,7 @@ class RunSession:
         self._exit_reason = "internal error"
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
-    def pytest_sessionfinish(self, session: pytest.Session) -> Generator[None, None, None]:
+    def pytest_sessionfinish(self, session: pytest.Session) -> Generator[None]:
         """Judge the run, let other plugins write their reports, and seal them all."""
         run, run_folder = self._run, self._run_folder
         if self._plan_refused and session.exitstatus == pytest.ExitCode.OK:
@@ -573,9 +573,7 @@ class RunSession:
         if trouble := notify_verdict(inventory, verdict, exit_code, summary, folder):
             self._progress.prose(f"warning: the verdict wasn't passed on: {trouble}", "yellow")
 
-    def _write_other_reports(
-        self, session: pytest.Session, run: Run, run_folder: RunFolder
-    ) -> Generator[None, None, None]:
+    def _write_other_reports(self, session: pytest.Session, run: Run, run_folder: RunFolder) -> Generator[None]:
         """Yield inside pytest's hook, so that the other plugins write their reports, and handle their errors.
 
         Raises:

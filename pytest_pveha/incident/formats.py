@@ -175,13 +175,13 @@ class Parser:
         while text := text.lstrip(_BETWEEN):
             try:
                 fields, end = _DECODE(text)
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 self._unfinished_json = [text]
                 return
             text = text[end:]
             try:
                 yield _entry(fields)
-            except (ValueError, TypeError, LookupError, OverflowError):
+            except ValueError, TypeError, LookupError, OverflowError:
                 self.unread += 1
 
 

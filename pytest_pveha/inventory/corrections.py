@@ -162,7 +162,7 @@ def _parses(lines: Sequence[str]) -> bool:
     try:
         for _ in YAML(typ="safe", pure=True).parse("\n".join(lines)):
             pass
-    except (YAMLError, ValueError, RecursionError):
+    except YAMLError, ValueError, RecursionError:
         return False
     return True
 

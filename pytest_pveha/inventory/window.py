@@ -31,7 +31,7 @@ def _time_of_day(value: object) -> str:
 def _zone(name: str) -> str:
     try:
         ZoneInfo(name)
-    except (KeyError, ValueError, OSError):
+    except KeyError, ValueError, OSError:
         raise ValueError(
             f'"{shown(name)}" is not a time zone of this machine\'s package tzdata; expected one like Europe/Berlin'
         ) from None

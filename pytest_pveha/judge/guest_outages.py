@@ -417,6 +417,6 @@ def utc_of(facts: RunFacts, mono: int) -> str | None:
     try:
         elapsed = mono - first.mono + standstills.lost_before(facts, mono)
         moment = datetime.fromisoformat(first.utc) + timedelta(microseconds=elapsed // 1000)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return f"{moment:%Y-%m-%dT%H:%M:%S}Z"

@@ -40,7 +40,7 @@ def findings(facts: RunFacts) -> list[Finding]:
         return [KEPT_AWAY(node)]
     try:
         run_ended_at = datetime.fromisoformat(facts.last.utc).timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         run_ended_at = 0.0
     return [
         LEFT(change.guest, what=change.told(run_ended_at)).advising(change.by_hand or HEAL) for change in facts.changes

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pytest_pveha.judge.blind_spots import BlindSpots
 from pytest_pveha.judge.heal_harm import HealHarm
@@ -40,8 +40,6 @@ from pytest_pveha.logbook.kinds import (
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.placement import on_any_node
-
-T = TypeVar("T")
 
 SECOND: Final = 1_000_000_000
 SLOWEST_PERIOD: Final = SECOND
@@ -305,7 +303,7 @@ class TestFacts:
         index = self._index
         return {name: index.streaks.get(name, []) for name in index.probes.get(subject, ())}
 
-    def once(self, key: tuple[object, ...], compute: Callable[[], T]) -> T:
+    def once[T](self, key: tuple[object, ...], compute: Callable[[], T]) -> T:
         """Return the result of ``compute``, cached under ``key``, so that claims about many guests share the work."""
         cache = self._index.cache
         if key not in cache:

@@ -6,14 +6,12 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import wraps
 from inspect import signature
-from typing import Any, Final, ParamSpec, Protocol
+from typing import Any, Final, Protocol
 
 from pytest_pveha.judge.measured import Measured
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.terms.finding import CODES, Code, Level, Premise
 from pytest_pveha.terms.handle_arguments import takes_handles
-
-P = ParamSpec("P")
 
 UNWATCHED: Final = "unwatched"
 """A claim's parameter that says why there is nothing to measure. Such a claim is listed and decides nothing."""
@@ -95,7 +93,7 @@ class Definition:
         headline = (self.below if op == "at_least" else self.above) or self.above or self.below
         return Code(name, headline, self.remedy, self.level, disproves=self.disproves)
 
-    def __call__(self, claimed: Callable[P, Measure]) -> Callable[P, Measure]:
+    def __call__[**P](self, claimed: Callable[P, Measure]) -> Callable[P, Measure]:
         """Register the function as this measure. Return a wrapper that fills in the measure's name and unit."""
         name = claimed.__name__
         if name in MEASURES:

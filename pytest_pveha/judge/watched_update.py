@@ -211,6 +211,6 @@ def _utc(facts: RunFacts, mono: int) -> str | None:
         return None
     try:
         moment = datetime.fromisoformat(facts.first.utc) + timedelta(seconds=(mono - facts.first.mono) / SECOND)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return f"{moment:%Y-%m-%dT%H:%M:%S}Z"

@@ -26,7 +26,7 @@ from datetime import datetime
 from io import BytesIO
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Final, NoReturn, TypeVar
+from typing import Any, Final, NoReturn
 
 from pydantic_core import from_json
 
@@ -43,7 +43,6 @@ SCHEMA: Final = 1
 FIRST: Final = "0" * 64
 """``prev`` of the first line."""
 
-D = TypeVar("D", bound=LineData)
 
 _KEYS: Final = frozenset({"data", "kind", "mono", "prev", "schema", "seq", "sum", "test", "utc"})
 _HEX: Final = re.compile(r"[0-9a-f]{64}\Z", re.ASCII)
@@ -83,7 +82,7 @@ class Line:
         return _with_sum(encoded, digest(encoded))
 
 
-def of_kind(lines: Iterable[Line], model: type[D]) -> Iterator[tuple[Line, D]]:
+def of_kind[D: LineData](lines: Iterable[Line], model: type[D]) -> Iterator[tuple[Line, D]]:
     """Yield each line of the model's kind, together with the readable part of the line's data."""
     for line in lines:
         if line.kind == model.KIND:

@@ -185,6 +185,6 @@ def _checked_step(step: str) -> str:
 def _read(path: Path) -> dict[str, Any] | None:
     try:
         value = json.loads(path.read_text(encoding="utf-8"))
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         return None
     return value if isinstance(value, dict) else None

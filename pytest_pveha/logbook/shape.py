@@ -29,6 +29,7 @@ from pydantic_core import core_schema as schema
 from pytest_pveha.terms.finding import Finding
 
 T = TypeVar("T")
+"""For the aliases below. A ``type`` statement would hide their annotations from ``get_type_hints``."""
 
 
 class Published:
@@ -65,7 +66,7 @@ _SIMPLE: Final[Mapping[object, CoreSchema]] = {
 
 
 @dataclass_transform(frozen_default=True, field_specifiers=(field,))
-def model(cls: type[T]) -> type[T]:
+def model[M](cls: type[M]) -> type[M]:
     """Make the class a model. Each field needs a default, which a reader gets if the value is missing or damaged."""
     return dataclass(frozen=True, slots=True)(cls)
 

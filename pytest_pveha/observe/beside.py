@@ -5,18 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.observe.observer import Observer
-
-T = TypeVar("T")
 
 STEP: Final = 0.1
 """Seconds between two checks whether all have answered. A check sends nothing."""
 
 
-def ask_beside(observer: Observer, names: Iterable[str], ask: Callable[[str], T], *, every: float) -> dict[str, T]:
+def ask_beside[T](observer: Observer, names: Iterable[str], ask: Callable[[str], T], *, every: float) -> dict[str, T]:
     """Call ``ask`` for all names concurrently, and return the answers. Meanwhile, poll the site ``every`` seconds.
 
     ``ask`` needs a deadline of its own. What it raises is raised when all have ended.

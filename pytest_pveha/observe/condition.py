@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from functools import wraps
 from inspect import signature
 from string import Formatter
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, NoProxmox, NotMet, NotThere, SiteError
@@ -19,9 +19,6 @@ from pytest_pveha.terms import durations
 from pytest_pveha.terms.expectations import NOT_MET, never_met, not_met, not_seen
 from pytest_pveha.terms.finding import Code, Premise, carrying, define
 from pytest_pveha.terms.handle_arguments import takes_handles
-
-T = TypeVar("T")
-P = ParamSpec("P")
 
 Progress = Callable[[Observer], Iterable[Hashable]]
 """Returns marks of how far some work has come, such as a task's id with the bytes that it has sent. A mark that a wait
@@ -72,7 +69,7 @@ class Condition:
     """Whether the condition awaits a return to normal, and so still holds while a move or shutdown has only begun."""
 
 
-def expectation(
+def expectation[**P](
     name: str, headline: str, remedy: str, *, disproves: Premise = Premise.TESTED
 ) -> Callable[[Callable[P, Condition]], Callable[P, Condition]]:
     """Decorate a function that returns a condition, so that the condition's failure has its own finding code.
@@ -98,7 +95,7 @@ def expectation(
     return decorate
 
 
-def of_handles(make_condition: Callable[P, Condition]) -> Callable[P, Condition]:
+def of_handles[**P](make_condition: Callable[P, Condition]) -> Callable[P, Condition]:
     """Decorate a condition so that it takes guests, nodes and OSDs in any form.
 
     If it gets several where it expects one, it must hold for each of them.
@@ -146,7 +143,7 @@ class Met:
     high: int
 
 
-def ask(question: Callable[[T], Answer], of: T) -> Answer:
+def ask[T](question: Callable[[T], Answer], of: T) -> Answer:
     """Return ``question(of)``. A failed request gives "can't tell", and a site without Proxmox VE "not there".
 
     Args:
@@ -160,7 +157,7 @@ def ask(question: Callable[[T], Answer], of: T) -> Answer:
         return cant_tell(str(error))
 
 
-def each_of(members: Iterable[T], of: Callable[[T], Condition], name: str) -> Condition:
+def each_of[T](members: Iterable[T], of: Callable[[T], Condition], name: str) -> Condition:
     """The condition holds for every member. A member for which it held once is not asked again.
 
     Args:
@@ -272,7 +269,7 @@ def wait_until(
         return met
 
 
-def keep_trying(name: str, act: Callable[[], T], within: float, observer: Observer, *, every: float = 1.0) -> T:
+def keep_trying[T](name: str, act: Callable[[], T], within: float, observer: Observer, *, every: float = 1.0) -> T:
     """Return the result of the first call of ``act`` without a SiteError. Raises one after ``within`` seconds."""
     results: list[T] = []
 

@@ -8,7 +8,7 @@ Replication.pm; qemu-server 9.2.6, QemuMigrate.pm, QemuServer/BlockJob.pm and VZ
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import ProtocolError, SiteError
@@ -18,8 +18,6 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.passes import awaiting_answers
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.tasks import LONGEST_TRIM, may_occupy_agent, task_type
-
-T = TypeVar("T")
 
 LONGEST_FREEZE: Final = 60.0
 """Seconds of silence that a replication explains, which has no task."""
@@ -69,7 +67,7 @@ def _may_be_replicating(site: Site, guest: GuestId, node: str) -> bool:
         return True
 
 
-def despite_freeze(site: Site, sid: str, node: str, ask: Callable[[], T]) -> T:
+def despite_freeze[T](site: Site, sid: str, node: str, ask: Callable[[], T]) -> T:
     """Return what ``ask`` gets from the guest's agent. Repeat it while Proxmox's work explains the agent's silence."""
     began = site.clock.now().mono
     try:

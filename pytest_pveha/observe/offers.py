@@ -85,7 +85,7 @@ class Offer:
     def to_json(self) -> dict[str, Any]:
         """Return the offer as the journal has it. Only ``from_json`` looks into that."""
         values = {field.name: getattr(self, field.name) for field in fields(self)}
-        lists = {name: sorted(value) for name, value in values.items() if isinstance(value, frozenset)}
+        lists: dict[str, Any] = {name: sorted(value) for name, value in values.items() if isinstance(value, frozenset)}
         return _StoredOffer(**values | lists).to_json()
 
     @classmethod
@@ -93,8 +93,8 @@ class Offer:
         """Return a stored offer, without the parts that can't be read."""
         stored = _StoredOffer.from_json(data)
         values: dict[str, Any] = {field.name: getattr(stored, field.name) for field in fields(cls)}
-        sets = {name: frozenset(value) for name, value in values.items() if isinstance(value, list | tuple)}
-        return replace(cls(**values | sets), sockets=frozenset(map(Socket._make, stored.sockets)))
+        values |= {name: frozenset(value) for name, value in values.items() if isinstance(value, list | tuple)}
+        return replace(cls(**values), sockets=frozenset(map(Socket._make, stored.sockets)))
 
     def lasting(self, later: Offer) -> Offer:
         """Return what two readings have in common, which leaves out the ports and units that come and go."""
@@ -158,7 +158,7 @@ def _told_by(site: Site, inside: Inside, probed: frozenset[int]) -> Offer:
     listening = linux_sockets(inside, deadline(GUEST_TIMEOUT), with_owners=True)
     try:
         units = systemd_units(inside, deadline(GUEST_TIMEOUT))
-    except (CannotRun, ProgramFailed):  # it has another init system
+    except CannotRun, ProgramFailed:  # it has another init system
         return offer_of(listening, {}, probed)
     idle_units = frozenset(name for name, unit in units.items() if unit.state in (State.IDLE, State.FAILED))
     return replace(offer_of(listening, units, probed), idle_units=idle_units)

@@ -4,11 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TypeVar
 
 from pytest_pveha.errors import SiteError
-
-T = TypeVar("T")
 
 Tolerate = Callable[[str, Exception], None]
 """Records an error in spite of which the run goes on; see ``Observer.tolerate``."""
@@ -18,14 +15,14 @@ def unrecorded(outcome: str, error: Exception) -> None:
     """Tolerate an error where no journal is at hand."""
 
 
-def twice(read: Callable[[], T]) -> T:
+def twice[T](read: Callable[[], T]) -> T:
     """Return the answer. Raises the second try's SiteError if both fail."""
     with suppress(SiteError):
         return read()
     return read()
 
 
-def with_second_try(read: Callable[[], T], tolerate: Tolerate, outcome: str) -> T | None:
+def with_second_try[T](read: Callable[[], T], tolerate: Tolerate, outcome: str) -> T | None:
     """Return the answer; None if both tries fail. ``outcome`` tells the journal what follows from that."""
     try:
         return twice(read)

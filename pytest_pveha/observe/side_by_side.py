@@ -5,16 +5,13 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Generator, Iterable
 from contextlib import suppress
-from typing import TypeVar
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.observe.condition import Condition, Met, Wait
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import no_pass
 
-Result = TypeVar("Result")
-
-Steps = Generator[Condition, Met, Result]
+type Steps[Result] = Generator[Condition, Met, Result]
 """Each ``yield`` returns when its condition was met, or raises as ``wait_until`` does. A condition needs a limit."""
 
 

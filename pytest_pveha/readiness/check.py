@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import wraps
-from typing import Any, Concatenate, ParamSpec
+from typing import Any, Concatenate
 
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.site import Site
@@ -13,8 +13,6 @@ from pytest_pveha.logbook.kinds import GateCheck
 from pytest_pveha.observe.answer import Answer, not_there
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.finding import CODES, Code, Finding, Level, define, literal
-
-P = ParamSpec("P")
 
 Ask = Callable[[Observer], Answer]
 AskNodes = Callable[[Observer, Nodes], Answer]
@@ -221,7 +219,9 @@ def check_of_nodes(
     return register
 
 
-def needs_proxmox(question: Callable[Concatenate[Observer, P], Answer]) -> Callable[Concatenate[Observer, P], Answer]:
+def needs_proxmox[**P](
+    question: Callable[Concatenate[Observer, P], Answer],
+) -> Callable[Concatenate[Observer, P], Answer]:
     """Decorate a question, so that its answer is "not there" on a site without Proxmox VE."""
 
     @wraps(question)

@@ -109,7 +109,7 @@ def wait_for_backups(
 
         try:
             wait_until(Condition(f"{name} has ended", ended), deadline.remaining(), observer, every=5.0, seldom=60.0)
-        except (NotMet, CantTell):
+        except NotMet, CantTell:
             _refuse(name)
 
 

@@ -63,7 +63,7 @@ def read_notes(inventory: InventoryFile, reports: Path) -> list[ConsentNote]:
     """Return the site's notes, oldest first; none if their file is missing or damaged."""
     try:
         notes = [ConsentNote.from_json(row) for row in json.loads((reports / inventory.name / NAME).read_bytes())]
-    except (OSError, ValueError, TypeError, KeyError, AttributeError):
+    except OSError, ValueError, TypeError, KeyError, AttributeError:
         return []
     site = inventory.model.cluster.name, inventory.simulated
     return [note for note in notes if (note.cluster, note.simulated) == site]

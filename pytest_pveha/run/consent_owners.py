@@ -79,7 +79,7 @@ def recorded_guests(inventory: InventoryFile) -> dict[str, Any] | None:
     consent = inventory.written.consent
     if consent is None or not (entries := single_guests(consent)):
         return None
-    owners = {entry: [] for entry in entries} | inventory.consent_guests.owners_to_json()
+    owners = {entry: list[str]() for entry in entries} | inventory.consent_guests.owners_to_json()
     return {"not_before": consent.not_before.timestamp(), "owners": owners}
 
 

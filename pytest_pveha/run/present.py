@@ -169,7 +169,7 @@ def _work_in_progress(observer: Observer) -> str:
         return ""
     try:
         wait_until(nobody_moves(), _ARRIVES, observer)
-    except (NotMet, CantTell):
+    except NotMet, CantTell:
         if any(row.lock == "migrate" for row in observer.site.cluster.guests().values()):
             return "a guest is migrating"
     return ""

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import asdict, fields
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 from urllib.parse import quote
 
 from pytest_pveha.errors import SiteError
@@ -28,8 +28,6 @@ from pytest_pveha.whole_files import write_whole
 NAME: Final = "pveha-runs"
 MOST: Final = 50
 """How many runs a list keeps. That is about 10 KB."""
-
-T = TypeVar("T")
 
 
 def merged(runs: Iterable[ListedRun]) -> list[ListedRun]:
@@ -75,7 +73,7 @@ def _folder(site: Site) -> str:
     return site.lease_folder.rpartition("/")[0]
 
 
-def _on_any_node(site: Site, act: Callable[[Node], T]) -> T:
+def _on_any_node[T](site: Site, act: Callable[[Node], T]) -> T:
     """Return the result of ``act`` on the first node where it works. Raises the last SiteError if none does."""
     trouble = SiteError("the cluster has no nodes")
     for node in site.lease_on:

@@ -266,7 +266,7 @@ class Drill:
             turn.line = replace(turn.line, began=began, delay=copy.delay)
             try:
                 side_by_side(self._observer, [self._bring_up(turn, one)])
-            except (NotMet, CantTell):
+            except NotMet, CantTell:
                 # an operator would give up here too, unless we only lost sight of the restore
                 if turn.line.started is not None or self._has_ended(copy):
                     turn.line = replace(turn.line, ended=self._now())

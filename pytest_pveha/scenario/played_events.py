@@ -5,11 +5,9 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pytest_pveha.scenario.destructive_marker import Declared
-
-Value = TypeVar("Value")
 
 EVENT_ATTRIBUTE: Final = "pveha_event"
 """The attribute in which an event's fixture function keeps its ``Event``."""
@@ -99,7 +97,7 @@ class Happening:
     error: BaseException | None = None
     """The error that ended the event early. All tests of the event fail with it."""
 
-    def once(self, name: str, compute: Callable[[], Value]) -> Value:
+    def once[Value](self, name: str, compute: Callable[[], Value]) -> Value:
         """Compute a fixture's value for the event's first test, and give the later tests the same value.
 
         They can't compute it themselves, because the fault has moved guests and roles by then.

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import replace
-from typing import TypeVar
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import CantTell, EvidenceError, HealFailed, NotMet, NotThere, PreflightRefused, SiteError
@@ -62,8 +61,6 @@ HOLD_INTERVAL = 5.0
 
 FAULT_HOLD_INTERVAL = 2.0
 """Seconds between two polls while a test holds a fault, whose first seconds count."""
-
-Thing = TypeVar("Thing")
 
 
 @methods_take_handles
@@ -326,7 +323,7 @@ class Scenario:
         Note(f"in turn: {', '.join(node.name for node in order)}").write_to(self._observer.write)
         self.one_by_one(order, step)
 
-    def one_by_one(self, things: Iterable[Thing], step: Callable[[Thing], None]) -> None:
+    def one_by_one[Thing](self, things: Iterable[Thing], step: Callable[[Thing], None]) -> None:
         """Call ``step`` for each item, and keep the probes at their fast rate until the last call returns."""
         with self._watch.fast():
             self._watch.take_baseline()

@@ -10,9 +10,7 @@ import traceback
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
-
-T = TypeVar("T")
+from typing import Any, Protocol
 
 _PACKAGE = str(Path(__file__).parents[1])
 
@@ -388,7 +386,7 @@ class Points:
         """Return whether somebody replaces any of these answers."""
         return any(map(self._listeners.get, answers))
 
-    def ask(self, name: str, answer: T, *given: object) -> T:
+    def ask[T](self, name: str, answer: T, *given: object) -> T:
         """The answer, as those who replace it want it."""
         for function in self._listeners.get(name, ()):
             answer = function(answer, *given)

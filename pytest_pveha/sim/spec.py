@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import MISSING, dataclass, field, fields
-from typing import Any, TypeVar
+from typing import Any
 from uuid import UUID
 
 from pytest_pveha.sim import calendar_event
@@ -24,25 +24,6 @@ SERVED = ("nfs", "iscsi", "san")
 """Kinds of storage that one server offers to all nodes."""
 STORAGE_KINDS = ("rbd", "cephfs", "drbd", *SERVED, "zfs", "lvm", "dir")
 
-_Spec = TypeVar(
-    "_Spec",
-    "GuestServiceSpec",
-    "BmcSpec",
-    "NodeSpec",
-    "GuestSpec",
-    "ServiceSpec",
-    "RuleSpec",
-    "GroupSpec",
-    "StorageSpec",
-    "BondSpec",
-    "ReplicationSpec",
-    "BackupSpec",
-    "OperatorSpec",
-    "SiteSpec",
-    "CephSpec",
-    "PoolSpec",
-    "PathSpec",
-)
 
 BMC_DRIVERS = ("ipmi", "redfish")
 BMC_VENDORS = ("generic", "idrac", "ilo", "supermicro")
@@ -623,7 +604,26 @@ class SiteSpec:
         return _build(cls, plain)
 
 
-def _build(kind: type[_Spec], data: Mapping[str, Any]) -> _Spec:
+def _build[
+    Spec: (
+        "GuestServiceSpec",
+        "BmcSpec",
+        "NodeSpec",
+        "GuestSpec",
+        "ServiceSpec",
+        "RuleSpec",
+        "GroupSpec",
+        "StorageSpec",
+        "BondSpec",
+        "ReplicationSpec",
+        "BackupSpec",
+        "OperatorSpec",
+        "SiteSpec",
+        "CephSpec",
+        "PoolSpec",
+        "PathSpec",
+    )
+](kind: type[Spec], data: Mapping[str, Any]) -> Spec:
     known = {known_field.name for known_field in fields(kind)}
     needed = {
         known_field.name

@@ -68,5 +68,5 @@ def elapsed(started: str | None, finished: str | None) -> float | None:
     """Return the seconds between two UTC moments; None if one is missing or invalid."""
     try:
         return (datetime.fromisoformat(finished or "") - datetime.fromisoformat(started or "")).total_seconds()
-    except (ValueError, TypeError):  # TypeError: one with a zone, one without
+    except ValueError, TypeError:  # TypeError: one with a zone, one without
         return None

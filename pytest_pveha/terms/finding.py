@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Flag, auto
 from string import Formatter
-from typing import Any, Final, Literal, TypeVar, get_args
+from typing import Any, Final, Literal, get_args
 
 from pytest_pveha.terms.durations import limit
 from pytest_pveha.terms.lists import abridged
@@ -31,8 +31,6 @@ _VERDICTS: Final[Mapping[Level, str]] = {
 }
 
 _UNSEEN: Final = "Run “pveha check” to see which node, guest or privilege is out of reach, and repeat the test"
-
-E = TypeVar("E", bound=BaseException)
 
 
 class Premise(Flag):
@@ -222,7 +220,7 @@ def some(texts: Sequence[str], most: int = 3) -> str:
     return abridged(dict.fromkeys(texts), most, clauses=True)
 
 
-def carrying(error: E, *findings: Finding) -> E:
+def carrying[E: BaseException](error: E, *findings: Finding) -> E:
     """Return the error with these findings. If it ends a test, they are the test's findings."""
     vars(error)["findings"] = findings
     return error

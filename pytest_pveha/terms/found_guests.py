@@ -60,7 +60,7 @@ def found_from_json(data: Mapping[str, Any] | None) -> Found | None:
         return None
     try:
         return {sid: FoundGuest(**row | {"tags": tuple(row["tags"])}) for sid, row in data.items()}
-    except (TypeError, KeyError):
+    except TypeError, KeyError:
         return None
 
 

@@ -1,13 +1,9 @@
 """Group things by a key."""
 
 from collections.abc import Callable, Iterable
-from typing import TypeVar
-
-Key = TypeVar("Key")
-Thing = TypeVar("Thing")
 
 
-def grouped(things: Iterable[Thing], key: Callable[[Thing], Key]) -> dict[Key, list[Thing]]:
+def grouped[Key, Thing](things: Iterable[Thing], key: Callable[[Thing], Key]) -> dict[Key, list[Thing]]:
     """Return the things of each key. Keys and things keep their order, and needn't be sorted."""
     groups: dict[Key, list[Thing]] = {}
     for thing in things:

@@ -9,12 +9,9 @@ from collections.abc import Callable, Collection
 from contextvars import ContextVar
 from functools import wraps
 from inspect import BoundArguments, Parameter, isfunction, signature
-from typing import Any, Final, NamedTuple, ParamSpec, TypeVar
+from typing import Any, Final, NamedTuple
 
 from pytest_pveha.errors import UsageError
-
-P = ParamSpec("P")
-R = TypeVar("R")
 
 GUEST, NODE, OSD = "guest", "node", "OSD"
 
@@ -61,7 +58,7 @@ def wanted_by(function: Callable[..., object]) -> dict[str, Wanted]:
     return parameters
 
 
-def takes_handles(function: Callable[P, R], join: Callable[[list[R]], R] | None = None) -> Callable[P, R]:
+def takes_handles[**P, R](function: Callable[P, R], join: Callable[[list[R]], R] | None = None) -> Callable[P, R]:
     """Return the function with its arguments converted.
 
     Args:
@@ -91,7 +88,7 @@ def takes_handles(function: Callable[P, R], join: Callable[[list[R]], R] | None 
     return with_handles
 
 
-def methods_take_handles(cls: type[R]) -> type[R]:
+def methods_take_handles[R](cls: type[R]) -> type[R]:
     """Apply ``takes_handles`` to a class's public methods."""
     for name, member in list(vars(cls).items()):
         if isfunction(member) and not name.startswith("_"):

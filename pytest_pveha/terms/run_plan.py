@@ -37,7 +37,7 @@ class Cost:
 
     def __or__(self, other: Cost) -> Cost:
         """Return the worst case if either of the two happens, but not both."""
-        return Cost(*map(max, self._figures, other._figures))
+        return Cost(*map(max, self._figures, other._figures, strict=True))
 
     @property
     def _figures(self) -> tuple[int, int, int, int]:

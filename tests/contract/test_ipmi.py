@@ -106,7 +106,7 @@ def children() -> set[int]:
             if b"ipmi_child" in entry.joinpath("cmdline").read_bytes():
                 stat = entry.joinpath("stat").read_text()
                 parents[int(entry.name)] = int(stat.rpartition(")")[2].split()[1])
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
     ours = {pid for pid, parent in parents.items() if parent == os.getpid()}
     return ours | {pid for pid, parent in parents.items() if parent in ours}

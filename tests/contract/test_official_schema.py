@@ -213,7 +213,7 @@ def test_the_site_wants_what_the_schema_wants(version: str) -> None:
     for (method, path), permission in wanted.items():
         try:
             route, _ = find(method, path.format(**PARTS, upid="U"), version) if method != "GET" else (None, None)
-        except (ApiError, KeyError):
+        except ApiError, KeyError:
             continue
         if route is None or "agent" in path:  # one of several privileges suffices there, by version
             continue

@@ -134,7 +134,7 @@ class Server:
                 process.exit_with_signal(signal.Signals(-status).name.removeprefix("SIG"))
             else:
                 process.exit(status)
-        except (OSError, asyncssh.Error):
+        except OSError, asyncssh.Error:
             pass  # the client is gone
         finally:
             feeding.cancel()

@@ -266,7 +266,7 @@ class CephCluster:
         """The same as an object; an empty one while nobody answers."""
         try:
             return dict(json.loads(self.ceph(*words, "-f", "json")))
-        except (RuntimeError, ValueError):
+        except RuntimeError, ValueError:
             return {}
 
     def states(self) -> dict[str, int]:

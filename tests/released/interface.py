@@ -214,7 +214,7 @@ def signature(function: Callable[..., Any], *, bound: bool = False) -> str:
 def _literal(parameter: inspect.Parameter) -> Any:
     try:
         ast.literal_eval(repr(parameter.default))
-    except (ValueError, SyntaxError):
+    except ValueError, SyntaxError:
         return ...
     return parameter.default
 

@@ -38,7 +38,7 @@ def of(release: Path, name: str) -> Any:
 def unpack(archive: Path, place: Path) -> Path:
     """Unpack the whole archive into ``place``, and return that."""
     with tarfile.open(archive) as packed:
-        packed.extractall(place, **({"filter": "data"} if hasattr(tarfile, "data_filter") else {}))  # from 3.11.4 on
+        packed.extractall(place, filter="data")
     return place
 
 

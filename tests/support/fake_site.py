@@ -15,7 +15,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 from functools import cache
 from types import UnionType
-from typing import Any, NoReturn, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Any, NoReturn, Union, get_args, get_origin, get_type_hints
 
 import pytest
 
@@ -38,7 +38,6 @@ from pytest_pveha.inventory.storage import Backup
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact
 
-T = TypeVar("T")
 Answers = Mapping[str, Any]
 
 NODES = ("n1", "n2", "n3")
@@ -49,7 +48,7 @@ EPOCH = 1_766_329_200
 # --- stating answers -------------------------------------------------------------------------------------------------
 
 
-def state(handle: T, /, **answers: Any) -> T:
+def state[T](handle: T, /, **answers: Any) -> T:
     """Make the handle give these answers from now on, and return it. Its other methods stay as they are."""
     real: Any = getattr(handle, "_real", type(handle))
     members: dict[str, Any] = {"_real": real, "__slots__": ()}
@@ -67,7 +66,7 @@ def state(handle: T, /, **answers: Any) -> T:
     return handle
 
 
-def fake(real: type[T], /, **answers: Any) -> T:
+def fake[T](real: type[T], /, **answers: Any) -> T:
     """Return an instance of that class or protocol that gives these answers and no others."""
     methods = inspect.getmembers(real, inspect.isfunction)
     unstated = {name: _unstated(method) for name, method in methods if not name.startswith("_")}
@@ -146,7 +145,7 @@ def _fits(value: Any, hint: Any) -> bool:
     if isinstance(value, Mapping) and len(args) == 2:
         return all(_fits(one, args[1]) for one in value.values())
     if isinstance(value, tuple) and origin is tuple and args and args[-1] is not ...:
-        return len(value) == len(args) and all(map(_fits, value, args))
+        return len(value) == len(args) and all(map(_fits, value, args, strict=True))
     return not (args and isinstance(value, Collection)) or all(_fits(one, args[0]) for one in value)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterable, Mapping
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any
 
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.interlock import SiteSurvey
@@ -20,8 +20,6 @@ from pytest_pveha.observe.failover.placement import HaState
 from pytest_pveha.observe.failover.scheduler import Load, Size
 from pytest_pveha.observe.site_facts.node_shares import NodeShares
 from pytest_pveha.terms.finding import Finding
-
-T = TypeVar("T")
 
 QUIET: Mapping[str, Any] = {
     "proxmox": True, "device_votes": 0, "qdevice_connected": None, "configs": {}, "shared_config": None,
@@ -109,7 +107,7 @@ def codes(findings: Iterable[Finding]) -> list[str]:
     return list(dict.fromkeys(finding.code for finding in findings))
 
 
-def replace(thing: T, **changes: Any) -> T:
+def replace[T](thing: T, **changes: Any) -> T:
     """``dataclasses.replace``, for a known site as well."""
     if isinstance(thing, KnownSite):
         given = {name: answer for name, answer in vars(thing).items() if name not in ("_outcomes", "locked")}

@@ -26,7 +26,7 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from time import monotonic_ns
-from typing import Any, TypeVar
+from typing import Any
 
 from pytest_pveha.clock import SECOND, Instant, LiveClock
 from pytest_pveha.handles.sim_client.process import start
@@ -37,8 +37,6 @@ from tests.support import warm_start, whole_run
 from tests.support.in_process import as_real
 from tests.support.in_process.host import HOST
 from tests.support.in_process.resident import BRANCH
-
-T = TypeVar("T")
 
 SITE = "site.yml"
 _CATCH_UP = 180
@@ -60,11 +58,11 @@ class LastingSite(whole_run.Place):
         (forwards,) = self.folder.glob("run/*/*/forwards")
         return forwards.parent
 
-    def call(self, function: Callable[..., T], *arguments: object, limit: float = warm_start.LIMIT) -> T:
+    def call[T](self, function: Callable[..., T], *arguments: object, limit: float = warm_start.LIMIT) -> T:
         """Return ``function(world, *arguments)``. Its changes stay."""
         return self._in_sites_process(partial(_with_world, function, *arguments), limit)
 
-    def call_in_fork(self, function: Callable[..., T], *arguments: object) -> T:
+    def call_in_fork[T](self, function: Callable[..., T], *arguments: object) -> T:
         """Return ``function(world, *arguments)`` for a copy of the world. The site and its record stay as they are."""
         return self.call(in_fork, function, *arguments)
 
@@ -81,7 +79,7 @@ class LastingSite(whole_run.Place):
             shutil.rmtree(self.folder)
             aside.rename(self.folder)
 
-    def _in_sites_process(self, function: Callable[[], T], limit: float = warm_start.LIMIT) -> T:
+    def _in_sites_process[T](self, function: Callable[[], T], limit: float = warm_start.LIMIT) -> T:
         file = self.folder / "call.pickle"
         file.write_bytes(pickle.dumps(function))
         self._order("tests.support.in_process.call", str(file), limit)
@@ -114,7 +112,7 @@ def _start(owner: int) -> None:
     LiveClock.utc = lambda clock: now(world)
 
 
-def _with_world(function: Callable[..., T], *arguments: object) -> T:
+def _with_world[T](function: Callable[..., T], *arguments: object) -> T:
     (site,) = HOST.sites.values()
     result = function(site.simulated.world, *arguments)
     site.simulated.changed()
@@ -122,7 +120,7 @@ def _with_world(function: Callable[..., T], *arguments: object) -> T:
     return result
 
 
-def in_fork(world: World, function: Callable[..., T], *arguments: object) -> T:
+def in_fork[T](world: World, function: Callable[..., T], *arguments: object) -> T:
     """Return ``function(world, *arguments)`` from a fork of this process, which writes nothing to the site's record."""
     reading, writing = os.pipe()
     if (child := os.fork()) == 0:

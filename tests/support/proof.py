@@ -6,19 +6,17 @@ import json
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
-T = TypeVar("T")
 
-
-def in_turn(cases: Iterable[T], often: Callable[[T], bool]) -> list[Any]:
+def in_turn[T](cases: Iterable[T], often: Callable[[T], bool]) -> list[Any]:
     """Return the cases as parameters. Only the proof plays those that aren't ``often``."""
     return [pytest.param(case, id=str(case), marks=() if often(case) else pytest.mark.proof) for case in cases]
 
 
-def quick_first(count: int, cases: Sequence[T]) -> list[Any]:
+def quick_first[T](count: int, cases: Sequence[T]) -> list[Any]:
     """Return the cases as parameters. ``make test`` plays the first ``count``, and ``make test-slow`` the others."""
     return [*cases[:count], *(pytest.param(case, marks=pytest.mark.slow) for case in cases[count:])]
 

@@ -7,13 +7,10 @@ import sys
 from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 
 from tests.support.syntax import statements
-
-Key = TypeVar("Key")
 
 PACKAGE = Path(__file__).parents[2] / "pytest_pveha"
 
@@ -129,7 +126,7 @@ def part(path: Path, package: Path) -> str:
     return below[0] if below and below[0] in INSIDE.get(outer, ()) else outer
 
 
-def reached_from(start: Key, imports: Mapping[Key, set[Key]]) -> set[Key]:
+def reached_from[Key](start: Key, imports: Mapping[Key, set[Key]]) -> set[Key]:
     """Everything to which a chain of imports leads."""
     reached: set[Key] = set()
     front = imports[start]

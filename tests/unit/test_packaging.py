@@ -114,7 +114,7 @@ def test_every_suite_folder_is_a_package() -> None:
     assert [folder for folder in folders if not (folder / "__init__.py").is_file()] == []
 
 
-@pytest.mark.parametrize("file", ["requirements.lock", "requirements-dev.lock", "requirements-pip.lock"])
+@pytest.mark.parametrize("file", ["requirements.lock", "requirements-dev.lock"])
 def test_locks_are_hashed_and_name_no_host(file: str) -> None:
     """Every line belongs to a pinned requirement with its hashes: no URL, no index, no path."""
     text = (ROOT / file).read_text(encoding="utf-8")

@@ -8,14 +8,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from math import ceil
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pytest_pveha.cli.assess.situation import RUNS, GuestNow, Situation
 from pytest_pveha.run.forecast.topology import GuestPart, NodePart
 from pytest_pveha.run.forecast.what_if import FailureRow, WhatIf
 from pytest_pveha.terms.counts import counted
-
-T = TypeVar("T")
 
 ACROSS = 5
 """Nodes side by side. A larger cluster has several such bands, each with all links and storages."""
@@ -106,7 +104,7 @@ def outage_bands(now: Situation) -> Iterator[Band]:
         yield Band(_height(boxes) + 2 * GAP, GAP, width, _height(boxes), (), tuple(boxes))
 
 
-def _side_by_side(nodes: Sequence[T]) -> Iterator[tuple[Sequence[T], int]]:
+def _side_by_side[T](nodes: Sequence[T]) -> Iterator[tuple[Sequence[T], int]]:
     """Split the nodes evenly into bands of at most ``ACROSS``. Yield each band's nodes, and the width of a box."""
     band_count = ceil(len(nodes) / ACROSS)
     per_band = ceil(len(nodes) / band_count)

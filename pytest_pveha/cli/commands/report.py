@@ -117,7 +117,7 @@ def _sealed_verdict(folder: Path) -> Any:
 
     try:
         return json.loads((folder / "verdict.json").read_bytes())["verdict"]
-    except (OSError, ValueError, KeyError, TypeError, RecursionError):
+    except OSError, ValueError, KeyError, TypeError, RecursionError:
         return "unreadable"
 
 

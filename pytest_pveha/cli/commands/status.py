@@ -69,7 +69,7 @@ def table(standings: list[SiteStatus], now: datetime) -> list[str]:
         return []
     rows = [("CLUSTER", "ACCEPTANCE", "LAST TEST", "DUE", "TREND"), *(_row(site, now) for site in standings)]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+    return ["  ".join(map(str.ljust, row, widths, strict=True)).rstrip() for row in rows]
 
 
 def _row(site: SiteStatus, now: datetime) -> tuple[str, ...]:

@@ -108,7 +108,7 @@ def _subnets(node: Node, source: Source) -> dict[str, str]:
     try:
         rows = [row for link in json.loads(text) for row in link.get("addr_info", ())]
         return {row["local"]: str(ip_interface(f"{row['local']}/{row['prefixlen']}").network) for row in rows}
-    except (ValueError, TypeError, KeyError, AttributeError):
+    except ValueError, TypeError, KeyError, AttributeError:
         raise ProtocolError(f"node {node.name}: `ip -j -d addr show` printed {text.strip()[:80]!r}") from None
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TypeVar
 
 from pytest_pveha.cli.describe.access import SITE_TIMEOUT, Access
 from pytest_pveha.cli.describe.draft import Where
@@ -20,8 +19,6 @@ from pytest_pveha.handles.storage.storages import Defined, Storages
 from pytest_pveha.handles.wire.pve_api import PveApi
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.terms.guest_id import GuestId
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -44,7 +41,7 @@ class Source:
         """Return the answer to a GET that is an object."""
         return an_object(self.api.get(path, deadline=self.deadline()).value, f"GET {path}")
 
-    def any_node(self, read: Callable[[Node], T]) -> T:
+    def any_node[T](self, read: Callable[[Node], T]) -> T:
         """Return what the first node that answers says. SiteError if none does."""
         refusal = SiteError("no node can be asked over SSH")
         for node in self.nodes.values():

@@ -152,6 +152,6 @@ def _read_object(node: Node, path: str, deadline: Deadline) -> dict[str, Any]:
     text = node.disk.read(path, deadline)
     try:
         value = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return value if isinstance(value, dict) else {}

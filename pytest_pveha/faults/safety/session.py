@@ -423,7 +423,7 @@ def _wait_for_effect(fault: Fault, took_effect: Condition, within: float, observ
     """Wait for the condition, and for ``LATE_EFFECT`` longer if only a slow BMC's confirmation is missing."""
     try:
         return wait_until(took_effect, within, observer, every=0.5)
-    except (NotMet, CantTell):
+    except NotMet, CantTell:
         if not fault.awaits_confirmation(observer):
             raise
         return wait_until(took_effect, LATE_EFFECT, observer, every=0.5)

@@ -98,7 +98,7 @@ def heard(
             asked[address] = Request(int(tries), float(pause), str(via))
         ports = frozenset(map(int, reply.values["ports"]))
         return Heard(tuple(reply.words("addresses")), ports, asked, reply.values["gave_way"] is True)
-    except (ValueError, TypeError, KeyError, AttributeError):
+    except ValueError, TypeError, KeyError, AttributeError:
         raise ProtocolError(f"{reply.where} printed no report") from None
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError, UnknownCertificate, Unreachable
@@ -14,8 +14,6 @@ from pytest_pveha.handles.wire.pve_api import TRY_SECONDS, PveApi, api_path
 
 _HAS_NONE: Final = ("binary not installed", "pveceph configuration not initialized")
 """Messages, with status 500, of a node without Ceph (pve-manager, Ceph/Tools.pm)."""
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,7 +154,7 @@ class Ceph:
                 continue
             try:
                 return self._api.get(path, deadline=deadline and deadline.sooner(TRY_SECONDS), at=endpoint.name).value
-            except (Unreachable, UnknownCertificate):
+            except Unreachable, UnknownCertificate:
                 continue
             except ProtocolError as error:
                 if not has_none(error):
@@ -168,7 +166,7 @@ def has_none(error: ProtocolError) -> bool:
     return error.status == 500 and any(words in str(error) for words in _HAS_NONE)
 
 
-def _ask_first_with_ceph(nodes: Iterable[str], ask: Callable[[str], T]) -> T:
+def _ask_first_with_ceph[T](nodes: Iterable[str], ask: Callable[[str], T]) -> T:
     """Return the answer of the first node that has Ceph."""
     first, *others = nodes
     try:

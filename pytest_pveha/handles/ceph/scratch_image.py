@@ -142,12 +142,12 @@ def _rbd(node: Node, deadline: Deadline, *words: str) -> str:
 def _json(text: str, where: str) -> Any:
     try:
         return json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise ProtocolError(f"{where} is no JSON: {text[:60]!r}") from None
 
 
 def _took(pairs: Any, where: str) -> tuple[tuple[int, int], ...]:
     try:
         return tuple((int(steps), int(count)) for steps, count in pairs)
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         raise ProtocolError(f"{where} has durations that are no pairs of numbers") from None

@@ -7,7 +7,6 @@ above, so a path says nothing certain about those below it.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from typing import TypeAlias
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.handles.json_reply import JsonObject, an_object, some_rows
@@ -15,7 +14,7 @@ from pytest_pveha.handles.wire.pve_api import PveApi
 from pytest_pveha.passes import AT_ONCE, in_parallel, once_per_pass
 from pytest_pveha.terms.guest_id import GuestId
 
-Right: TypeAlias = tuple[str, str]
+type Right = tuple[str, str]
 """A path and a privilege on it."""
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 from http import HTTPStatus
 from math import ceil
-from typing import Any, ClassVar, TypeVar, cast
+from typing import Any, ClassVar, cast
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import AuthRefused, ProtocolError
@@ -78,7 +78,6 @@ __all__ = [
     "Totem",
 ]
 
-T = TypeVar("T")
 
 MAX_WORKERS = 4
 """How many guests an LRM starts or migrates at a time by default (datacenter.cfg(5))."""
@@ -692,7 +691,7 @@ class Cluster:
                 return False
             on_source = self._object(guest_path(sid, node, "migrate"), None)
             return on_source.truth("has-dbus-vmstate", False)
-        except (ProtocolError, AuthRefused):  # version 8 lacks the feature
+        except ProtocolError, AuthRefused:  # version 8 lacks the feature
             return False
 
     def relocate(self, sid: str, node: str, deadline: Deadline) -> MoveRefusal | None:
@@ -721,7 +720,7 @@ class Cluster:
 
     # --- reading replies -------------------------------------------------------------------------------------------
 
-    def _parsed(self, parse: Callable[[Reply, str], T], reply: Reply, path: str) -> T:
+    def _parsed[T](self, parse: Callable[[Reply, str], T], reply: Reply, path: str) -> T:
         """Return ``parse`` of the reply, cached as long as a pass repeats that same reply. Don't modify the result."""
         last = self._last_parsed.get(parse)
         if last is None or last[0] is not reply:

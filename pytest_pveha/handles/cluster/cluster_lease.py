@@ -235,5 +235,5 @@ def _read(node: Node, clock: Clock, folder: str) -> LeaseHolder | None:
         return (
             LeaseHolder(body.word("run"), body.word("host"), pid, body.count("until")) if pid <= MOST_PID else UNKNOWN
         )
-    except (ValueError, RecursionError, ProtocolError):
+    except ValueError, RecursionError, ProtocolError:
         return UNKNOWN

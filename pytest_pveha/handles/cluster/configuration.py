@@ -300,7 +300,7 @@ def _cluster_log_requests(text: str) -> Iterator[ChangeRequest]:
         for row in rows:
             if changed := _SET.match(row["msg"]):  # groups: VMID, options
                 yield _qm_set_request(str(row["user"]), float(row["time"]), changed[1], changed[2])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from typing import Any, ClassVar, Final, TypeVar
+from typing import Any, ClassVar, Final
 
 from pytest_pveha.clock import READ, Clock, Deadline
 from pytest_pveha.errors import NoProxmox, ProtocolError, SiteError, Unreachable
@@ -25,7 +25,6 @@ TRY: Final = 4.0
 """Seconds that one node may take to answer while there are others to ask."""
 
 _KEY = re.compile(r"^(?P<key>\S+) \((?P<type>\w+)\) = (?P<value>.*)$")
-_T = TypeVar("_T")
 
 
 class NoApi(PveApi):
@@ -106,7 +105,7 @@ class BareCluster(Cluster):
 
     # --- reading ---------------------------------------------------------------------------------------------------
 
-    def _first(self, deadline: Deadline | None, ask: Callable[[Node, Deadline], _T]) -> _T:
+    def _first[T](self, deadline: Deadline | None, ask: Callable[[Node, Deadline], T]) -> T:
         """Return the answer of the first node that isn't shunned and answers."""
         shunned = self.shunned
         candidates = [node for node in self._nodes if node.name not in shunned] or list(self._nodes)

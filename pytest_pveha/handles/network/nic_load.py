@@ -29,7 +29,7 @@ def speed(node: Node, nic: str, deadline: Deadline | None = None) -> float:
     qdiscs = rows(node, deadline, "tc", "-j", "qdisc", "show", "dev", nic)
     try:
         limits += [row["options"]["rate"] * 8 / 1e6 for row in qdiscs if row.get("root") and row["kind"] == "tbf"]
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         raise ProtocolError(f"node {node.name}: `tc -j qdisc show dev {nic}` shows no rate of its tbf") from None
     return min(limits, default=0.0)
 
@@ -39,7 +39,7 @@ def received(node: Node, deadline: Deadline | None = None) -> dict[str, int]:
     links = rows(node, deadline, "ip", "-j", "-s", "link", "show")
     try:
         return {link["ifname"]: int(link["stats64"]["rx"]["bytes"]) for link in links if link}
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         raise ProtocolError(f"node {node.name}: `ip -j -s link show` counts no bytes") from None
 
 

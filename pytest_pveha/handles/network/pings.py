@@ -42,6 +42,6 @@ def _ask(node: Node, pings: list[Ping], deadline: Deadline) -> dict[Ping, str]:
     result = node.ssh.run(line, deadline=deadline, reads=True, input=_PROGRAM)
     try:
         return dict(zip(pings, map(str, json.loads(result.stdout)), strict=True))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         said = " ".join((result.stdout + result.stderr).decode(errors="replace").split())[-200:]
         raise ProtocolError(f"node {node.name} can't ping: {said}") from None

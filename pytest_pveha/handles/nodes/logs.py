@@ -180,7 +180,7 @@ def boots(node: Node, deadline: Deadline) -> list[tuple[str, float, float]]:
     try:
         rows = sorted(json.loads(output), key=lambda boot: boot["index"])
         return [(str(row.get("boot_id")), row["first_entry"] / 1e6, row["last_entry"] / 1e6) for row in rows]
-    except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
+    except ValueError, TypeError, KeyError, OverflowError, RecursionError:
         raise ProtocolError(f"node {node.name}: `journalctl --list-boots` printed {output[:60]!r}") from None
 
 

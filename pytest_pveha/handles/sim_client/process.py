@@ -135,7 +135,7 @@ def attach(inventory: InventoryFile) -> Embedded | None:
     try:
         described = json.loads((runtime / "site.json").read_text())
         os.kill(described["pid"], 0)
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return None
     return _completed(inventory, runtime, described, found=True)
 

@@ -91,7 +91,7 @@ class Alertmanager:
             raise ProtocolError(f"{self} lists more than {LARGEST >> 20} MiB; set alerts.alertmanager.filter")
         try:
             return alerts_in(body)
-        except (ValueError, TypeError, LookupError, AttributeError, RecursionError):
+        except ValueError, TypeError, LookupError, AttributeError, RecursionError:
             raise ProtocolError(f"{self} responds with no list of alerts; check alerts.alertmanager.url") from None
 
     def _get(self) -> tuple[int, bytes]:

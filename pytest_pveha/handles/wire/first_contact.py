@@ -82,7 +82,7 @@ def is_known(host: str, port: int, key: str) -> bool:
     keys, (kind, blob) = HostKeys(), key.split()
     try:
         keys.load(str(Path("~/.ssh/known_hosts").expanduser()))
-    except (OSError, UnicodeDecodeError):
+    except OSError, UnicodeDecodeError:
         return False
     name = host if port == 22 else f"[{host}]:{port}"
     return keys.check(name, paramiko.PKey.from_type_string(kind, base64.b64decode(blob)))
@@ -121,7 +121,7 @@ def _identify(
                 identity = shown(plain, hold)
             call.answered("ok", identity)
         return identity
-    except (AuthRefused, Unreachable, UsageError):  # about a jump host
+    except AuthRefused, Unreachable, UsageError:  # about a jump host
         raise
     except IncompatiblePeer as error:
         raise ProtocolError(f"{host}:{port} has no algorithm in common with us: {error}") from None

@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from pytest_pveha import linux
 from pytest_pveha.clock import SECOND, Clock, Deadline, Instant
@@ -39,7 +39,6 @@ from pytest_pveha.handles.wire.transport import DirectTransport, IpmiSession, tr
 
 _log = logging.getLogger(__name__)
 
-_T = TypeVar("_T")
 
 SESSION, NEW_SESSION, IPMITOOL = "IPMI session", "new IPMI session", "ipmitool"
 
@@ -392,7 +391,7 @@ class IpmiBmc:
         if had_helpers:
             _nursery.leave()  # the shared process that forks helpers ends with its last client
 
-    def _read(self, deadline: Deadline, use: Callable[[Ask], _T]) -> _T:
+    def _read[T](self, deadline: Deadline, use: Callable[[Ask], T]) -> T:
         """Return what ``use`` makes of commands that only read."""
         with self._bounded(deadline) as call:
             return self._use(call, use)
@@ -432,7 +431,7 @@ class IpmiBmc:
             with self._lock:
                 self._calls.discard(call)
 
-    def _on_session(self, call: _Call, use: Callable[[IpmiSession], _T], *, fresh: bool = False) -> _T:
+    def _on_session[T](self, call: _Call, use: Callable[[IpmiSession], T], *, fresh: bool = False) -> T:
         """Run ``use`` on the kept session, or on a new one if there is none or ``fresh`` is set; return its result.
 
         Tries again until the deadline if no answer comes, and a few times if the helper ends by itself; never after a
@@ -515,7 +514,7 @@ class IpmiBmc:
                 return
         child.farewell()
 
-    def _use(self, call: _Call, use: Callable[[Ask], _T], *, fresh: bool = False) -> _T:
+    def _use[T](self, call: _Call, use: Callable[[Ask], T], *, fresh: bool = False) -> T:
         """Call ``use`` with a function that sends IPMI commands, and return its result.
 
         pyghmi sends them. If that can't talk to this BMC, ipmitool takes over for good.

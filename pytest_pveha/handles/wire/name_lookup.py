@@ -108,7 +108,7 @@ def _numeric(host: str) -> list[Way]:
     """Return the address itself if the host is one; nothing for a name."""
     try:
         return _ask(host, socket.AI_NUMERICHOST)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return []
 
 

@@ -520,7 +520,7 @@ class _Serializer:
         """Return ``data`` of the API's JSON reply; ProtocolError if it has none. Ceph's JSON needs its own decoder."""
         try:
             body = (ceph_json.loads if "/ceph/" in response.url else _decoded)(response.content)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise self._no_reply(response, "not JSON") from None
         if not isinstance(body, dict):
             raise self._no_reply(response, f"JSON, but no object: {type(body).__name__}")

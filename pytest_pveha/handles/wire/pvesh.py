@@ -95,5 +95,5 @@ def _value(node: str, path: str, result: CommandResult) -> Any:
     line = result.stdout.strip().rpartition(b"\n")[2]
     try:
         return (ceph_json.loads if "/ceph/" in path else json.loads)(line or b"null")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise ProtocolError(f"pvesh on {node} answered {path} with something that is no JSON: {line[:80]!r}") from None

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from datetime import datetime
 from io import BytesIO
 from ipaddress import ip_address
-from typing import Any, TypeVar
+from typing import Any
 
 import requests
 from requests.auth import AuthBase
@@ -106,7 +106,6 @@ _ROLES = {"administrator": True, "operator": True, "readonly": False}
 
 _MAYBE_CARRIED_OUT = "; the power command may have been carried out: read the power state before anything else"
 
-_T = TypeVar("_T")
 _Document = dict[str, Any]
 
 
@@ -226,7 +225,7 @@ class RedfishBmc:
 
         return self._call(deadline, read)
 
-    def _call(self, deadline: Deadline, use: Callable[[_Service], _T], *, in_all: bool = False) -> _T:
+    def _call[T](self, deadline: Deadline, use: Callable[[_Service], T], *, in_all: bool = False) -> T:
         """Run ``use`` on new connections to the service, and return its result. Its SiteErrors hold no password."""
         self.login.resolve()
         service = _Service(self, self._clock, deadline, in_all=in_all)
@@ -338,7 +337,7 @@ def _is_error(body: bytes) -> bool:
         error = json.loads(body)["error"]
         messages = error.get("@Message.ExtendedInfo", [])
         return isinstance(messages, list) and all(isinstance(message, dict) for message in messages)
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except ValueError, KeyError, TypeError, AttributeError, RecursionError:
         return False
 
 
@@ -652,7 +651,7 @@ class _Service:
         """Return the JSON object in an answer, whatever its content type."""
         try:
             document = json.loads(answer.content)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             kind = answer.headers.get("Content-Type", "no content type")
             begins = redaction.scrub(answer.content[:80].decode("utf-8", "replace"))
             raise ProtocolError(
@@ -707,7 +706,7 @@ class _Service:
     def _text(self, document: _Document, key: str) -> str | None:
         return self._value(document, key, str)
 
-    def _value(self, document: _Document, key: str, expected: type[_T]) -> _T | None:
+    def _value[T](self, document: _Document, key: str, expected: type[T]) -> T | None:
         value = document.get(key)
         if value is not None and not isinstance(value, expected):
             raise self._invalid(key, value)

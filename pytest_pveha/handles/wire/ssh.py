@@ -379,7 +379,7 @@ class _Link:
         self.sent = True
         try:
             return shell.run(program)
-        except (EOFError, OSError, paramiko.SSHException):
+        except EOFError, OSError, paramiko.SSHException:
             # if a kept shell had died, count the read as not sent, so that the caller repeats it
             self.sent = not kept or self._hold.severed
             raise
@@ -535,7 +535,7 @@ def _authenticate(transport: paramiko.Transport, target: SshTarget) -> None:
             if not refused and "transport shut down" in str(error):  # paramiko says the same about a lost link
                 raise EOFError("closed during authentication") from None
             refused.append(f"{description} ({_fingerprint(key)}): {reason(error)}")
-        except (paramiko.SSHException, EOFError, OSError):
+        except paramiko.SSHException, EOFError, OSError:
             if not refused:
                 raise
             raise AuthRefused(
@@ -566,7 +566,7 @@ def _private_key(path: Path) -> paramiko.PKey:
         return _loaded(path.expanduser())
     except OSError as error:
         raise UsageError(f"{path}: the SSH key cannot be read: {error.strerror}") from None
-    except (paramiko.PasswordRequiredException, TypeError):  # the crypto library asks for a passphrase so
+    except paramiko.PasswordRequiredException, TypeError:  # the crypto library asks for a passphrase so
         raise UsageError(f"{path}: the SSH key has a passphrase; load it in the agent, and name no key_file") from None
     except Exception as error:  # paramiko lets its parsers' own errors through
         raise UsageError(f"{path}: no SSH private key that we understand ({type(error).__name__})") from None

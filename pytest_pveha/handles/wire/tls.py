@@ -47,7 +47,7 @@ class Trust:
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE
             return context
-        # PVE's default CA has no key usage extension (RFC 5280 §4.2.1.3), which Python >= 3.13 refuses by default
+        # PVE's default CA has no key usage extension (RFC 5280 §4.2.1.3), which Python refuses by default
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         try:
             read_whole(self.ca_file)  # OpenSSL would search a huge file to its end

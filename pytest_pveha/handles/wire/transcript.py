@@ -11,14 +11,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from functools import cached_property
-from typing import Protocol, Self, TypeVar
+from typing import Protocol, Self
 
 from pytest_pveha.clock import SECOND, Clock
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.handles.wire import transcript_file
 from pytest_pveha.handles.wire.transcript_secrets import has_private_reply, safe_line, safe_reply
-
-T = TypeVar("T")
 
 _LONGEST_REPLY = 64_000
 """Characters of a reply in the full transcript."""
@@ -134,7 +132,7 @@ class Call:
 
 
 @contextmanager
-def _setting(variable: ContextVar[T], value: T) -> Iterator[None]:
+def _setting[T](variable: ContextVar[T], value: T) -> Iterator[None]:
     token = variable.set(value)
     try:
         yield

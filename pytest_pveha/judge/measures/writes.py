@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import combinations, islice, zip_longest
 from math import sqrt
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.intervals import ValuePeriod, shared, spells_of
@@ -25,8 +25,6 @@ from pytest_pveha.logbook.kinds import MOST, NEVER, LedgerCheck, LedgerLine, Led
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.placement import Placement, node_in, seen_name
-
-L = TypeVar("L", bound=LedgerLine)
 
 STEP: Final = 10_000_000
 """The unit (ns) to which /proc/uptime is rounded down: proc(5)."""
@@ -688,7 +686,7 @@ def _checks(test: TestFacts, subject: str) -> Sequence[LedgerCheck]:
     return _events(test, subject, "check", LedgerCheck)
 
 
-def _events(test: TestFacts, subject: str, event: str, model: type[L]) -> Sequence[L]:
+def _events[L: LedgerLine](test: TestFacts, subject: str, event: str, model: type[L]) -> Sequence[L]:
     ledger = test.once(("ledger",), lambda: grouped(test.ledger, lambda line: (line.guest, line.event)))
     return [line for line in ledger.get((subject, event), ()) if isinstance(line, model)]
 

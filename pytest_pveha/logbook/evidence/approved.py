@@ -69,6 +69,6 @@ def _approval(run_dir: Path) -> dict[str, Any] | None:
     """Return the approval in verdict.json. ``verify_run`` compares verdict.json with the journal."""
     try:
         approval = json.loads((run_dir / "verdict.json").read_bytes()).get("approval")
-    except (OSError, ValueError, AttributeError, RecursionError):
+    except OSError, ValueError, AttributeError, RecursionError:
         return None
     return approval if isinstance(approval, dict) else None

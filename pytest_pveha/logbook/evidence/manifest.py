@@ -192,7 +192,7 @@ def says_simulated(run_dir: Path) -> bool:
                 value = json.loads(stream.read() if name.endswith(".json") else stream.readline())
             for part in nested_keys:
                 value = value[part]
-        except (ValueError, KeyError, TypeError, RecursionError):
+        except ValueError, KeyError, TypeError, RecursionError:
             continue
         if isinstance(value, bool):
             return value

@@ -105,7 +105,7 @@ def expected_authority(run_dir: Path) -> str | None:
     """Return the address of the authority that the run's inventory named."""
     try:
         address = json.loads((run_dir / (document_in(run_dir) or "environment.json")).read_bytes()).get(ENVIRONMENT_KEY)
-    except (OSError, ValueError, AttributeError, RecursionError):
+    except OSError, ValueError, AttributeError, RecursionError:
         return None
     return address if isinstance(address, str) else None
 

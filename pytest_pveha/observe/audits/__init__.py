@@ -10,15 +10,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from importlib import import_module
 from pkgutil import iter_modules
-from typing import Any, TypeVar
+from typing import Any
 
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.audits.scene import Scene as Scene
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.passes import Pass, no_pass
 from pytest_pveha.terms.finding import CODES, Code, literal
-
-S = TypeVar("S", bound=Scene)
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +46,7 @@ _RANKS: dict[str, int] = {}
 """The audits that follow every test, each with its place among them."""
 
 
-def invariant(
+def invariant[S: Scene](
     name: str,
     title: str,
     code: Code | None = None,

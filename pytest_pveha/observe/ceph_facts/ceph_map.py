@@ -12,7 +12,6 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
-from typing import TypeVar
 
 from pytest_pveha.clock import Instant
 from pytest_pveha.errors import ProtocolError, SiteError
@@ -36,10 +35,8 @@ together."""
 STATUS_TIMEOUT = 3 * SETTLED
 """Seconds to wait for a status that is newer than the OSD map. Others may change the map again."""
 
-T = TypeVar("T")
 
-
-def ask_any_node(observer: Observer, ask: Callable[[Node], T], but: Iterable[str] = ()) -> T:
+def ask_any_node[T](observer: Observer, ask: Callable[[Node], T], but: Iterable[str] = ()) -> T:
     """Return the answer of the first node that has one. SiteError if none has.
 
     Asked last are nodes in ``but``, nodes that did not answer last time, and nodes that were last seen offline or
@@ -68,7 +65,7 @@ def read_osd_map(observer: Observer) -> OsdMap:
     return ask_any_node(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)))
 
 
-def dated(observer: Observer, ask: Callable[[Node], T]) -> tuple[Instant, T]:
+def dated[T](observer: Observer, ask: Callable[[Node], T]) -> tuple[Instant, T]:
     """Ask any node, and return when it was asked, with its answer. Other nodes may have timed out before it."""
     return ask_any_node(observer, lambda node: as_of(observer.site.clock, lambda: ask(node)))
 

@@ -6,7 +6,6 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache, cached_property, partial
-from typing import TypeVar
 
 from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.handles.cluster import corosync
@@ -29,8 +28,6 @@ from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.property_strings import options_of
 from pytest_pveha.terms.tasks import HARD_STOPS, MIGRATIONS, REMOVALS, START_ALL, STARTS
-
-T = TypeVar("T")
 
 _NO_MAPPINGS = "Resource mappings aren't listed, so we can't tell where guests find their devices."
 
@@ -89,9 +86,9 @@ class ClusterState:
     @classmethod
     def of_pass(cls, site: Site) -> ClusterState:
         """Return the reading that all callers in the open pass share. So a plan predicts each node's loss only once."""
-        return once_per_pass((cls, site.nodes, site.kept_out), lambda: cls(site))
+        return once_per_pass((cls.__name__, site.nodes, site.kept_out), lambda: cls(site))
 
-    def optional(self, read: Callable[[], T], without: str) -> T | None:
+    def optional[T](self, read: Callable[[], T], without: str) -> T | None:
         """Return what is read. If that fails, return None and note the sentence ``without``."""
         try:
             return read()
@@ -374,7 +371,7 @@ class ClusterState:
         online = {name: votes for name, votes in configured.items() if name in self.online}
         return VoteCount(online, device_votes if device is not None and device.connected else 0, needed)
 
-    def over_ssh(self, ask: Callable[..., T], without: str) -> T | None:
+    def over_ssh[T](self, ask: Callable[..., T], without: str) -> T | None:
         """Try ``ask`` on up to two online nodes, and return the first answer.
 
         If none comes, return None, and add the sentence ``without`` to the list of what couldn't be read.

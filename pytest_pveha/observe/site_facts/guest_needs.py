@@ -4,7 +4,7 @@ hook script, files for cloud-init, and every path of the node that its settings 
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterator, Mapping
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guests import guest_paths, guest_process
@@ -14,8 +14,6 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage import storages
 from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.observe.storages import PATIENT
-
-T = TypeVar("T")
 
 _NOT_ASKED = object()
 
@@ -30,7 +28,7 @@ class Needs:
         self._site = site
         self._answers: dict[Hashable, object] = {}
 
-    def once(self, ask: Callable[..., T], *args: Any) -> T:
+    def once[T](self, ask: Callable[..., T], *args: Any) -> T:
         """Return ``ask(*args)``. Only the first call asks; later ones repeat its answer or its SiteError."""
         answer = self._answers.get((ask, args), _NOT_ASKED)
         if answer is _NOT_ASKED:
@@ -144,7 +142,7 @@ class Needs:
     def _starts_without(self, used: HostPath, node: str) -> bool:
         return used.optional and not used.by_hook and not self._at(node, guest_paths.exists, used.path)
 
-    def _at(self, node: str, ask: Callable[..., T], *args: str) -> T:
+    def _at[T](self, node: str, ask: Callable[..., T], *args: str) -> T:
         return self.once(ask, self._site.nodes[node], *args)
 
     def _volumes(self, node: str, storage: str) -> frozenset[str]:

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from importlib import import_module
 from pkgutil import iter_modules
-from typing import Protocol, TypeVar, cast
+from typing import Protocol, cast
 
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe import watchers
@@ -21,12 +21,10 @@ class Watcher(Protocol):
     def stop(self) -> None: ...
 
 
-Started = TypeVar("Started", bound=Watcher | None)
-
 _REGISTERED: dict[str, Callable[[Watchers], Watcher | None]] = {}
 
 
-def watcher(begin: Callable[[Watchers], Started]) -> Callable[[Watchers], Started]:
+def watcher[Started: Watcher | None](begin: Callable[[Watchers], Started]) -> Callable[[Watchers], Started]:
     """Register the function, which starts a watcher, under its name. It returns None if there is nothing to watch."""
     if _REGISTERED.setdefault(begin.__name__, begin) is not begin:
         raise ValueError(f"two watchers have the name {begin.__name__}")
@@ -53,13 +51,13 @@ class Watchers:
     """Probes a guest at its present addresses."""
     _started: dict[object, Watcher | None] = field(default_factory=dict)
 
-    def start(self, begin: Callable[[Watchers], Started]) -> Started:
+    def start[Started: Watcher | None](self, begin: Callable[[Watchers], Started]) -> Started:
         """Return that watcher. Only the first call starts it."""
         if begin not in self._started:
             self._started[begin] = begin(self)
         return cast("Started", self._started[begin])
 
-    def started(self, begin: Callable[[Watchers], Started]) -> Started | None:
+    def started[Started: Watcher | None](self, begin: Callable[[Watchers], Started]) -> Started | None:
         """Return that watcher; None if it wasn't started."""
         return self.start(begin) if begin in self._started else None
 

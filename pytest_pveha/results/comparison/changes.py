@@ -37,7 +37,7 @@ def opening(folder: Path) -> dict[str, Any]:
                     return {**opened, "site": mapping(data.get("site"))}
                 elif row.get("test") is not None:
                     return opened
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         return {}
     return opened
 

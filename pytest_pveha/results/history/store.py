@@ -55,7 +55,7 @@ class HistoryStore:
             rows.append((folder, stamp, content, _sum(folder, stamp, content)))
         try:
             self._write(rows)
-        except (sqlite3.OperationalError, OSError):
+        except sqlite3.OperationalError, OSError:
             return  # read-only, full, or locked for too long
         except sqlite3.DatabaseError:  # damaged
             with contextlib.suppress(sqlite3.Error, OSError):

@@ -48,7 +48,7 @@ def environment_of(folder: Path, lines: Sequence[Line]) -> dict[str, Any]:
     """Return environment.json, which an interrupted run lacks; then what the journal's first line says."""
     try:
         known = json.loads((folder / "environment.json").read_bytes())
-    except (OSError, ValueError, RecursionError):
+    except OSError, ValueError, RecursionError:
         known = None
     if isinstance(known, dict):
         return known

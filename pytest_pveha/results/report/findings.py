@@ -183,5 +183,5 @@ def _due(finished: str | None, within: float | None) -> str:
         return ""
     try:
         return (datetime.fromisoformat(finished or "") + timedelta(seconds=within)).date().isoformat()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return ""

@@ -71,7 +71,7 @@ class WhatIf:
         return missed
 
     def to_json(self) -> dict[str, Any]:
-        data = asdict(self) | {"missed_objectives": self.missed_objectives}
+        data: dict[str, Any] = asdict(self) | {"missed_objectives": self.missed_objectives}
         for row, values in zip(self.rows, data["rows"], strict=True):
             for guest, fields in zip(row.guests, values["guests"], strict=True):
                 fields["misses_rto"] = guest.misses_rto

@@ -179,7 +179,7 @@ class Preflights:
             yield reason_of(error)
         except PreflightRefused as refusal:
             yield from carried_by(refusal) or [REFUSED(message=str(refusal))]
-        except (SiteError, NotMet, pytest.skip.Exception):  # the readiness checks, or the test, say why
+        except SiteError, NotMet, pytest.skip.Exception:  # the readiness checks, or the test, say why
             return
 
     def _faults(self, question: _Question) -> list[Fault]:

@@ -58,7 +58,7 @@ class Servicing:
             self._changes.open(Unproven(node))
             keep_ha_away(self._changes, node, protects=True)
             rebalancing.keep_off(self._changes, node, self._journal.lines)
-        except (PreflightRefused, SiteError):
+        except PreflightRefused, SiteError:
             if was_trusted:
                 with self._changes.undoing():
                     self.trust(node)

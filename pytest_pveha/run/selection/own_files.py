@@ -41,7 +41,7 @@ def is_for_us(file: Path, folder: Path) -> bool:
         for parent in reversed(file.relative_to(folder).parents):
             fixtures = _after_conftest(folder / parent / "conftest.py", fixtures)
         module = ast.parse(source)
-    except (OSError, SyntaxError, ValueError):
+    except OSError, SyntaxError, ValueError:
         return False
     return _asks_for(module, _still_ours(module, fixtures))
 

@@ -103,7 +103,7 @@ def _run_within(words: Sequence[str], within: float) -> subprocess.CompletedProc
             start_new_session=True,
             check=False,
         )
-    except (subprocess.TimeoutExpired, OSError):
+    except subprocess.TimeoutExpired, OSError:
         return None
 
 

@@ -50,7 +50,7 @@ def definition_of(function: Callable[..., Any]) -> ast.FunctionDef | None:
     try:
         lines, first_line = inspect.getsourcelines(inspect.unwrap(function))
         (definition,) = ast.parse(textwrap.dedent("".join(lines))).body
-    except (OSError, TypeError, SyntaxError, ValueError):
+    except OSError, TypeError, SyntaxError, ValueError:
         return None
     return ast.increment_lineno(definition, first_line - 1) if isinstance(definition, ast.FunctionDef) else None
 
@@ -224,7 +224,7 @@ def _names_set_in(module: ModuleType | None) -> frozenset[str]:
         return frozenset()
     try:
         tree = ast.parse(inspect.getsource(module))
-    except (OSError, TypeError, SyntaxError):
+    except OSError, TypeError, SyntaxError:
         return frozenset()
     names = set()
     for node in ast.walk(tree):

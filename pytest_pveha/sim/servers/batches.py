@@ -58,7 +58,7 @@ class Batch:
     def _go_on(self, steps: Steps) -> None:
         try:
             seconds = next(steps)
-        except (StopIteration, FileTrouble):
+        except StopIteration, FileTrouble:
             return
         self._world.on(self._node, seconds or 0.0, lambda: self._go_on(steps), f"{self._folder} goes on")
 

@@ -151,7 +151,7 @@ class BmcServer:
                 now = self.backend.now()
                 self._sessions.expire(now)
                 return self._ipmi(data[4:], now)
-        except (wire.Malformed, Gone):
+        except wire.Malformed, Gone:
             return None
         except Exception:  # one bad datagram must not silence the BMC for good
             _log.exception("datagram not understood")

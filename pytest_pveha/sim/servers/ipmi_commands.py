@@ -126,7 +126,7 @@ class IpmiCommands:
             return INVALID_COMMAND, b""
         try:
             return known.answer(session, request.data)
-        except (IndexError, struct.error):
+        except IndexError, struct.error:
             return INVALID_LENGTH, b""
 
     # chassis

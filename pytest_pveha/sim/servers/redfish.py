@@ -162,7 +162,7 @@ class RedfishServer:
         scheme, _, given = request.authorization.partition(" ")
         try:
             user, _, password = base64.b64decode(given).decode().partition(":")
-        except (binascii.Error, UnicodeDecodeError):
+        except binascii.Error, UnicodeDecodeError:
             user = password = ""
         if scheme != "Basic" or not self._is_ours(user, password):
             raise _Refused(401, "NoValidSession", "There is no valid session established with the implementation.")

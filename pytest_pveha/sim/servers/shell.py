@@ -208,7 +208,7 @@ class Process:
             return self._world.files[self._node.name].read(path)
         return content
 
-    def _open(self, redirection: Redirection) -> Generator[float | None, str, None]:
+    def _open(self, redirection: Redirection) -> Generator[float | None, str]:
         path = str(redirection.target)
         if path in (NOWHERE, generated_files.SYSRQ):
             return
@@ -227,7 +227,7 @@ class Process:
         self._world.files[self._node.name].write(path, text, append=True)
 
     @staticmethod
-    def _patiently(act: Callable[[], None]) -> Generator[float | None, str, None]:
+    def _patiently(act: Callable[[], None]) -> Generator[float | None, str]:
         while True:
             try:
                 act()

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 from logging import getLogger
-from typing import Any, TypeVar
+from typing import Any
 
 import asyncssh
 from cryptography.hazmat.primitives import serialization
@@ -167,7 +167,7 @@ class SshServers:
             except TimeoutError:
                 reading.cancel()
                 return None
-            except (OSError, asyncssh.Error):
+            except OSError, asyncssh.Error:
                 raise Gone from None
 
         result = await self._result(Shell(self._gate, name, COMMANDS, sock, read), line)
@@ -246,10 +246,7 @@ def _at_once(sock: socket.socket) -> Iterator[None]:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
 
 
-T = TypeVar("T")
-
-
-def _outcome(work: Callable[[], T]) -> T | Result | None:
+def _outcome[T](work: Callable[[], T]) -> T | Result | None:
     """Return what ``work`` returned; None if Gone."""
     try:
         return work()

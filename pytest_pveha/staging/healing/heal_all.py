@@ -404,7 +404,7 @@ def _age(pid: int) -> float:
     try:
         began = int(linux.process_status(pid)[19])
         return float(Path("/proc/uptime").read_text().split()[0]) - began / os.sysconf("SC_CLK_TCK")
-    except (OSError, IndexError, ValueError):
+    except OSError, IndexError, ValueError:
         return float("inf")
 
 

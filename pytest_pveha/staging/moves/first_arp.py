@@ -72,7 +72,7 @@ class FirstArp:
         """
         try:
             wait_until(Condition(f"{self._sid} sends an ARP packet", lambda _: self.ask()), patience, self._observer)
-        except (NotMet, CantTell):
+        except NotMet, CantTell:
             settle(self._observer, self._sid, UNHEARD(self._sid))
             return False
         settle(self._observer, self._sid)

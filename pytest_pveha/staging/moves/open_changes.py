@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import TypeVar
 
 from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.safety.dead_man import DeadMen
@@ -13,8 +12,6 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.moves.changes import Change, line_of, name_of
 from pytest_pveha.staging.moves.timers import Timers
 from pytest_pveha.terms.refusals import NO_UNDO, refusal
-
-Kind = TypeVar("Kind")
 
 
 class OpenChanges:
@@ -48,7 +45,7 @@ class OpenChanges:
     def __len__(self) -> int:
         return len(self._open)
 
-    def of(self, kind: type[Kind], sid: str | None = None) -> list[Kind]:
+    def of[Kind](self, kind: type[Kind], sid: str | None = None) -> list[Kind]:
         """Return the changes of that kind, of one guest or of all."""
         return [change for change in self if sid in (None, change.sid) and isinstance(change, kind)]
 

@@ -110,7 +110,7 @@ class Batch:
             return BatchState(
                 reply["running"], reply["done"], tuple(reply["command"]), cut, reply["logged"], reply["log"]
             )
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             raise ProtocolError(f"node {self.node}: the state of {self.folder} is {text[:100]!r}") from None
 
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 import re
 from collections.abc import Hashable, Iterator, Mapping, Set
 from dataclasses import dataclass, replace
-from typing import TypeVar
 
 from pytest_pveha.handles.guests.guest_devices import (
     Drive,
@@ -23,8 +22,6 @@ from pytest_pveha.handles.guests.guest_devices import (
 )
 from pytest_pveha.staging.provision.own_guest import DISK, MIB, OwnGuest
 from pytest_pveha.terms.guest_id import GuestId
-
-Choice = TypeVar("Choice")
 
 VM_MEMORY = 512 * MIB
 
@@ -299,7 +296,7 @@ def other_storages(config: Mapping[str, str], kind: Kind) -> set[str]:
     return {drive.storage for drive in drives if drive.storage and not drive.medium} - kind.storages
 
 
-def fewest(offers: Mapping[Choice, Set[Hashable]], wanted: Set[Hashable]) -> list[Choice]:
+def fewest[Choice](offers: Mapping[Choice, Set[Hashable]], wanted: Set[Hashable]) -> list[Choice]:
     """Return few choices that together cover as much of ``wanted`` as possible: greedily, the most useful first."""
     chosen, left = [], set(wanted)
     while gains := {choice: len(left & offer) for choice, offer in offers.items() if left & offer}:

@@ -19,9 +19,8 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 Block = dict[str, Any]
 
 NODE_SIZES = (32, 64, 128, 192, 256, 384, 512, 768, 1024, 1536, 2048, 3072, 4096, 6144)
@@ -128,7 +127,7 @@ def draw_with(seed: int, node_counts: dict[int, float], *, guests: Part, memory:
     return site
 
 
-def weighted(chance: Random, weights: dict[T, float]) -> T:
+def weighted[T](chance: Random, weights: dict[T, float]) -> T:
     return chance.choices(list(weights), list(weights.values()))[0]
 
 

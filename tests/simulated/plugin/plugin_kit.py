@@ -176,7 +176,7 @@ class Bench:
         for path in (self.root / "r").rglob("site.json"):
             try:
                 os.kill(json.loads(path.read_text())["pid"], 0)
-            except (ProcessLookupError, FileNotFoundError):  # it has ended, or is just ending
+            except ProcessLookupError, FileNotFoundError:  # it has ended, or is just ending
                 continue
             sites.append(path)
         return sites

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TypeVar
 
 from pytest_pveha.judge import claims
 from pytest_pveha.judge.gathering import gather
@@ -11,13 +10,11 @@ from pytest_pveha.judge.phases import phases
 from pytest_pveha.judge.records import TestFacts
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, claim, samples, seen
 
-T = TypeVar("T")
-
 OF_EACH = ("recovery_time", "downtime", "not_before_death", "overlaps", "restarts", "ha_acts", "moves", "time_away")
 """Measures that are claimed of every guest."""
 
 
-class Counted(list[T]):
+class Counted[T](list[T]):
     """A list that counts how often somebody went through it."""
 
     passes = 0

@@ -122,7 +122,7 @@ def test_a_sealed_run_notices_what_the_chain_cannot(run: Path, examples: int) ->
             return
         try:
             forged = content([*whole[:here], Entry(entry.kind, changed, entry.test), *whole[here + 1 :]])
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             return  # no journal can say that
         (run / "journal.jsonl").write_bytes(forged)
         assert not verify_run(run, rejudge=rejudge).ok
@@ -150,7 +150,7 @@ def test_a_sound_chain_of_nonsense_is_judged_and_shown(tmp_path: Path, examples:
     for _ in range(examples):
         try:
             path.write_bytes(content(hostile(accepted_run(), dice)))
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             continue  # no journal can say that
         lines = read(path)
         said = judge(lines)

@@ -84,7 +84,7 @@ def test_no_name_of_a_site_leads_out_of_the_state(tmp_path: Path, site: str) -> 
     assert [path.parent.name for path in (tmp_path / "state").rglob("*.lock")] == ["lease"]
 
 
-@pytest.mark.parametrize("name", ["requirements.lock", "requirements-dev.lock", "requirements-pip.lock"])
+@pytest.mark.parametrize("name", ["requirements.lock", "requirements-dev.lock"])
 def test_every_requirement_is_locked_with_its_hashes(name: str) -> None:
     """Each has an exact version and one hash or more, and none comes from elsewhere than the index."""
     entries = re.split(r"\n(?=[^\s#])", "\n" + (ROOT / name).read_text("utf-8"))[1:]
@@ -100,6 +100,6 @@ def test_what_is_installed_is_what_is_locked() -> None:
     make = ["make", "--dry-run", "--always-make", ".venv/dev.stamp"]
     commands = subprocess.run(make, cwd=ROOT, capture_output=True, text=True, check=True).stdout
     lines = [line for line in commands.splitlines() if " install " in line and "-m pip " in line]
-    assert len(lines) >= 4
+    assert len(lines) == 3
     for line in lines:
         assert "--require-hashes -r requirements" in line or "--no-deps --no-build-isolation --editable ." in line

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TypeVar
 
 from pytest_pveha.clock import READ, Deadline
 from pytest_pveha.errors import SiteError
@@ -19,8 +18,6 @@ from pytest_pveha.observe.failover import memory
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.tasks import MIGRATIONS, task_type
-
-T = TypeVar("T")
 
 CONFIG = printed("cat", "/etc/corosync/corosync.conf")
 
@@ -102,18 +99,18 @@ class FaultSurvey:
         """Return the nodes that are members."""
         return [node for node in self.site.nodes if node.name in self.online]
 
-    def ask_each(self, nodes: Iterable[Node], ask: Callable[[Node], T]) -> dict[str, T]:
+    def ask_each[T](self, nodes: Iterable[Node], ask: Callable[[Node], T]) -> dict[str, T]:
         """Return each node's answer, without those that gave none."""
         return Nodes(nodes).answering(ask)
 
-    def ask_first(self, nodes: Iterable[Node], ask: Callable[[Node], T]) -> T | None:
+    def ask_first[T](self, nodes: Iterable[Node], ask: Callable[[Node], T]) -> T | None:
         """Return the answer of the first node that gives one."""
         for node in nodes:
             with suppress(SiteError):
                 return ask(node)
         return None
 
-    def readings(self, reading: Reading[T]) -> dict[str, T]:
+    def readings[T](self, reading: Reading[T]) -> dict[str, T]:
         """Return what each member answered to one of the readings that they are asked together over SSH."""
         values = {}
         for node, answers in self._answers.items():

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed25519, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 
 from pytest_pveha.errors import BadSignature, EvidenceError
 from pytest_pveha.logbook.evidence import sshsig
@@ -394,7 +394,7 @@ def test_a_file_that_is_no_key_is_refused(tmp_path: Path, key: Path) -> None:
     """A public key, a weak key, a foreign kind of key and plain rubbish are refused before anything is signed."""
     private = serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     weak = rsa.generate_private_key(65537, 1024).private_bytes(serialization.Encoding.PEM, *private)
-    foreign = dsa.generate_private_key(1024).private_bytes(serialization.Encoding.PEM, *private)
+    foreign = ed448.Ed448PrivateKey.generate().private_bytes(serialization.Encoding.PEM, *private)
     cut_off = key.read_bytes()[:80], b"ssh-rsa AAAAB3NzaC1yc2E= x", b"ssh-rsa AAAA"
     for raw in (key.with_name("id.pub").read_bytes(), b"rubbish", b"", weak, foreign, *cut_off):
         path = tmp_path / "id"
