@@ -23,6 +23,7 @@ from pytest_pveha.observe.observer import Observer, with_manager
 from pytest_pveha.observe.quorum import links_down
 from pytest_pveha.readiness.check import check, check_of_nodes, needs_proxmox
 from pytest_pveha.readiness.responding import not_responding
+from pytest_pveha.terms.come_back import PROCESS_ONLY
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.grouping import grouped
@@ -552,7 +553,7 @@ def _answering(observer: Observer, manager: Manager) -> Answer:
     findings = []
     for finding in silent:
         sid = finding.subject
-        if task := busy.get(sid):
+        if finding.code != PROCESS_ONLY.name and (task := busy.get(sid)):
             findings.append(_answering.code.unknown(f"{sid} doesn't respond while the task {task} works on it", sid))
         else:
             findings.append(finding)

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from itertools import groupby
 
 import pytest
 
 from pytest_pveha.handles.guests.agent import AgentForbids
-from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.handles.guests.guest_system import run_program
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.agents import AgentProbe, lacks_agent
+from pytest_pveha.readiness.cluster import _answering
 from pytest_pveha.readiness.responding import not_responding
 from pytest_pveha.sim.world import backup_job
 from pytest_pveha.terms.expectations import NOT_MET
@@ -127,3 +130,16 @@ def test_only_a_thawed_agent_refuses_programs_for_good(guest_exec: bool) -> None
     else:
         with pytest.raises(AgentForbids):
             run_program(agent, deadline, "true")
+
+
+def test_a_migration_doesnt_hide_that_only_a_process_is_observed() -> None:
+    """The baseline after an evacuation needs that warning, or the next test would report it as new."""
+    played = site(agent=False)
+    played.gate.play(60)
+    observer = Observer(
+        replace(played.site, guests=Guests([Guest(SID, "gold", None, (), process=True)])), lambda kind, data: None
+    )
+    migrate(played)
+    for _ in range(6):
+        played.gate.play(10)
+        assert {finding.code for finding in _answering.ask(observer).findings} == {"process-only"}
