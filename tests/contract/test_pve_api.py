@@ -626,6 +626,7 @@ def hundred_megabytes() -> Iterator[bytes]:
         (reply("302 Found", b"").replace(b"\r\n\r\n", b"\r\nLocation: https://evil.example/\r\n\r\n"), "redirects to"),
         (chunked(hundred_megabytes), "answers more than"),
         (endless(b"X-Padding: " + b"x" * 100 + b"\r\n"), "not HTTP as we know it"),
+        (endless(b"HTTP/1.1 100 Continue\r\n\r\n", b""), "not HTTP as we know it"),
         (endless(b"x" * 1000), "not HTTP as we know it"),
         (endless(b"x" * 1000, b""), "not HTTP as we know it"),
         (and_close(b"HTTP/1.1 200 OK\r\nContent-Length: -5\r\n\r\n{}"), None),
@@ -653,12 +654,11 @@ def test_a_lying_server_is_refused_in_time(bench: Bench, answer: Answer, said: s
 @pytest.mark.parametrize(
     "answer",
     [
-        endless(b"HTTP/1.1 100 Continue\r\n\r\n", b""),
         chunked(lambda: iter(lambda: time.sleep(0.02) or b" ", None)),  # type: ignore[arg-type, func-returns-value]
         stall,
         drip,
     ],
-    ids=["continue-for-ever", "dripping-chunks", "stall", "drip"],
+    ids=["dripping-chunks", "stall", "drip"],
 )
 def test_a_reply_without_end_is_left_at_the_deadline(bench: Bench, answer: Answer) -> None:
     """Whatever keeps coming, or does not, the deadline ends it."""
