@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from annotationlib import Format, get_annotations
 from collections.abc import Callable
-from inspect import Parameter, Signature, signature
+from inspect import Parameter, Signature
 from typing import Any
 
 import pytest
@@ -16,6 +17,7 @@ from pytest_pveha.run.selection.suite_test import suite_test
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.played_events import EVENT_ATTRIBUTE, Event, Happening, register_event
+from pytest_pveha.terms.signatures import signature
 
 
 def event(**marker: Any) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
@@ -63,7 +65,7 @@ def _as_fixture(definition: Event) -> Callable[..., Any]:
     fixture.__name__ = steps.__name__
     fixture.__doc__ = steps.__doc__
     fixture.__module__ = steps.__module__
-    fixture.__annotations__ = {"return": steps.__annotations__.get("return", Any)}
+    fixture.__annotations__ = {"return": get_annotations(steps, format=Format.FORWARDREF).get("return", Any)}
     setattr(fixture, EVENT_ATTRIBUTE, definition)
     return pytest.fixture(fixture)
 

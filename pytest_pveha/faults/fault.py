@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from annotationlib import Format, get_annotations
 from collections.abc import Collection, Hashable, Iterable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import asdict, dataclass, field, replace
 from enum import Enum, IntEnum, auto
-from inspect import get_annotations
 from typing import Any, ClassVar, Final
 
 from pytest_pveha.extensions import is_named, package_of
@@ -329,7 +329,7 @@ class Fault(ABC):
                 raise ValueError(f"{cls.__name__} ({cls.kind}): {other.__module__}.{name} has that name already")
         if cls.family not in FAULT_KINDS:
             raise ValueError(f"{cls.__name__}: no consent grants family {cls.family!r}; use {', '.join(FAULT_KINDS)}")
-        if cls.hits and not any(cls.hits in get_annotations(base) for base in cls.__mro__):
+        if cls.hits and not any(cls.hits in get_annotations(base, format=Format.STRING) for base in cls.__mro__):
             raise ValueError(f"{cls.__name__}: hits = {cls.hits!r} names none of its fields")
         FAULTS[cls.__name__] = cls
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import wraps
-from inspect import signature
 from typing import Any, Final, Protocol
 
 from pytest_pveha.judge.measured import Measured
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.terms.finding import CODES, Code, Level, Premise
 from pytest_pveha.terms.handle_arguments import takes_handles
+from pytest_pveha.terms.signatures import signature
 
 UNWATCHED: Final = "unwatched"
 """A claim's parameter that says why there is nothing to measure. Such a claim is listed and decides nothing."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import wraps
-from inspect import signature
 from string import Formatter
 from typing import Any
 
@@ -19,6 +18,7 @@ from pytest_pveha.terms import durations
 from pytest_pveha.terms.expectations import NOT_MET, never_met, not_met, not_seen
 from pytest_pveha.terms.finding import Code, Premise, carrying, define
 from pytest_pveha.terms.handle_arguments import takes_handles
+from pytest_pveha.terms.signatures import signature
 
 Progress = Callable[[Observer], Iterable[Hashable]]
 """Returns marks of how far some work has come, such as a task's id with the bytes that it has sent. A mark that a wait

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.terms.signatures import signature
 
 EVENT_ATTRIBUTE: Final = "pveha_event"
 """The attribute in which an event's fixture function keeps its ``Event``."""
@@ -35,7 +36,7 @@ class Event:
     @property
     def fixtures(self) -> tuple[str, ...]:
         """The names of the fixtures that the function uses."""
-        parameters = inspect.signature(self.steps).parameters
+        parameters = signature(self.steps).parameters
         return tuple(name for name in parameters if name not in _NOT_FIXTURES)
 
     def id_for(self, params: Mapping[str, Any], step: str = "") -> str:

@@ -5,12 +5,13 @@ The parts of the world say what happens to them, and ask what their answers are 
 
 from __future__ import annotations
 
-import inspect
 import traceback
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
+
+from pytest_pveha.terms.signatures import signature
 
 _PACKAGE = str(Path(__file__).parents[1])
 
@@ -344,7 +345,7 @@ class Points:
             raise DefectError(f"there is no {kind} {name!r}; known: {', '.join(known)}")
         given = (*first, *known[name].given)
         try:
-            inspect.signature(function).bind(*given)
+            signature(function).bind(*given)
         except TypeError:
             raise DefectError(f"{kind} {name!r} calls its function with ({', '.join(given)})") from None
         self._listeners.setdefault(name, []).append(self.guarded(function, name))

@@ -16,6 +16,7 @@ from pytest_pveha.scenario.footprint import Risk, footprint_of
 from pytest_pveha.scenario.played_events import EVENTS
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.pytest_ids import file_of
+from pytest_pveha.terms.signatures import signature
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +73,7 @@ def _tests() -> Iterator[CatalogueTest]:
 
 def _listed(test: str, function: Callable[..., Any], module: Mapping[str, Any]) -> CatalogueTest:
     """Describe a test function by its marks and fixtures. If it judges an event, the event says what it breaks."""
-    fixtures = dict.fromkeys(inspect.signature(function).parameters, "")  # name → target, which isn't chosen yet
+    fixtures = dict.fromkeys(signature(function).parameters, "")  # name → target, which isn't chosen yet
     of_file = module.get("pytestmark", [])
     marks = [*getattr(function, "pytestmark", []), *(of_file if isinstance(of_file, list) else [of_file])]
     declared = next((Declared.of(mark.kwargs) for mark in marks if mark.name == "destructive"), None)

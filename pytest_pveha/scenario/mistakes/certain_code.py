@@ -6,6 +6,7 @@ import ast
 import builtins
 import inspect
 import textwrap
+from annotationlib import Format, get_annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache, cached_property
@@ -18,6 +19,7 @@ from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.scenario.mistakes.corrections import is_ours
 from pytest_pveha.scenario.scenario import Scenario
+from pytest_pveha.terms.signatures import signature
 
 PLAIN_TYPES: Final = (bool, int, float, str)
 
@@ -247,7 +249,8 @@ def lacks(cls: type, name: str) -> bool:
         return False
     for base in cls.__mro__:
         constructor = getattr(vars(base).get("__init__"), "__code__", None)
-        if name in inspect.get_annotations(base) or (constructor is not None and name in constructor.co_names):
+        fields = get_annotations(base, format=Format.STRING)
+        if name in fields or (constructor is not None and name in constructor.co_names):
             return False
     return all(lacks(subclass, name) for subclass in _subclasses(cls))
 
@@ -281,7 +284,7 @@ def _attribute_of(owner: Known, name: str) -> Known:
         return None
     for subclass in _subclasses(owner.cls):
         override = inspect.getattr_static(subclass, name)
-        if not inspect.isfunction(override) or inspect.signature(override) != inspect.signature(member):
+        if not inspect.isfunction(override) or signature(override) != signature(member):
             return None
     return Function(member, is_method=True)
 

@@ -17,6 +17,7 @@ from pytest_pveha.scenario.named_handles import id_in_inventory
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.handle_arguments import GUEST
 from pytest_pveha.terms.production import never_crashes
+from pytest_pveha.terms.signatures import signature
 
 _OUTAGES: Final = ("downtime", "recovery_time")
 """The measures that a guest's probes time."""
@@ -55,7 +56,7 @@ class NamedGuests:
     def live_migration(self) -> LiveMigration | None:
         """Return the migration if the test uses ``faults`` for nothing else, and never relocates; else None."""
         for fixture in self._fixtures.values():
-            if not is_ours(fixture) and "faults" in inspect.signature(fixture).parameters:
+            if not is_ours(fixture) and "faults" in signature(fixture).parameters:
                 return None
         moves = self._calls("faults.guest_moved")
         uses = [part for part in self._parts if isinstance(part, ast.Name) and part.id == "faults"]
