@@ -15,6 +15,7 @@ import shlex
 import signal
 import stat
 import subprocess
+import warnings
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -23,6 +24,7 @@ from typing import Final
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.utils import CryptographyDeprecationWarning
 
 from pytest_pveha import linux
 from pytest_pveha.errors import BadSignature, EvidenceError
@@ -353,7 +355,8 @@ def _private(raw: bytes) -> _Key:
 
 def _from_pem(raw: bytes) -> bytes:
     """Convert the key to OpenSSH's format: in PEM, ssh-keygen -Y sign finds no public half and reads no ed25519."""
-    key = serialization.load_pem_private_key(raw, password=None)
+    with warnings.catch_warnings(action="ignore", category=CryptographyDeprecationWarning):  # we refuse DSA below
+        key = serialization.load_pem_private_key(raw, password=None)
     if not isinstance(key, ed25519.Ed25519PrivateKey | ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey):
         raise ValueError("only Ed25519, ECDSA and RSA can")
     encoding, form = serialization.Encoding.PEM, serialization.PrivateFormat.OpenSSH

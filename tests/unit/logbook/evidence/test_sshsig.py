@@ -404,6 +404,15 @@ def test_a_file_that_is_no_key_is_refused(tmp_path: Path, key: Path) -> None:
             sshsig.sign(DATA, path)
 
 
+def test_a_dsa_key_is_refused(tmp_path: Path) -> None:
+    parameters, path = tmp_path / "parameters.pem", tmp_path / "id.pem"
+    subprocess.run(["openssl", "dsaparam", "-out", parameters, "1024"], capture_output=True, check=True)
+    subprocess.run(["openssl", "gendsa", "-out", path, parameters], capture_output=True, check=True)
+    path.chmod(0o600)
+    with pytest.raises(EvidenceError, match="not a key that can sign"):
+        sshsig.sign(DATA, path)
+
+
 def test_a_pem_key_signs(tmp_path: Path) -> None:
     """A key in PKCS8 PEM, as other tools write it, signs as well."""
     for made in (ed25519.Ed25519PrivateKey.generate(), ec.generate_private_key(ec.SECP256R1())):
