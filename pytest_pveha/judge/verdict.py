@@ -148,6 +148,8 @@ def judge_one_test(lines: Sequence[Line], test_id: str) -> JudgedTest | None:
     """Return what ``judge`` says about that test, without the work for the whole run; None if no line names it."""
     facts = gather(lines)
     levels = Levels.from_json(facts.opened.levels)
+    if test_id in facts.tests:
+        return judged(facts.tests[test_id], facts.opened.rules or UNNUMBERED, levels, production.own(facts))
     tests = _judge_tests(facts, judge_gate(facts, levels), levels)
     return next((test for test in tests if test.id == test_id), None)
 
