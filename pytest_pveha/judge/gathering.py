@@ -170,7 +170,10 @@ def _with_event(test: TestFacts, event: TestFacts | None) -> TestFacts:
         spoilt=[*event.spoilt, *test.spoilt],
         stood_still=max(event.stood_still, test.stood_still),
     )
-    return _part_of(test.guest, merged, event) if test.guest else merged
+    if test.guest:
+        merged = _part_of(test.guest, merged, event)
+    merged.share_index(event)
+    return merged
 
 
 def _part_of(sid: str, test: TestFacts, event: TestFacts) -> TestFacts:

@@ -53,6 +53,16 @@ def ends(test: TestFacts, sid: str) -> list[Seen]:
     return [seen for seen in test.told(seen_name("runs", sid)) if seen.new == "gone"]
 
 
+def stayed_put(test: TestFacts) -> frozenset[str]:
+    """Return the guests whose only process is the one of the first look. That holds for most of a large cluster."""
+
+    def has_stayed(sid: str) -> bool:
+        sightings = test.told(seen_name("runs", sid))
+        return len(sightings) == 1 and sightings[0].old is None and not test.told(seen_name("ended", sid))
+
+    return test.once_per_event(("stayed put",), lambda: frozenset(filter(has_stayed, test.scene.guests)))
+
+
 def unseen_ends(test: TestFacts, sid: str) -> list[Seen]:
     """Return the ends of the guest's processes that only a node's journal shows: we never saw them run there."""
     unseen = []

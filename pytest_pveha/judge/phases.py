@@ -131,7 +131,9 @@ def _victims(test: TestFacts, fault: FaultRecord, begin: int) -> list[str]:
 
 def _names(test: TestFacts, kind: str) -> list[str]:
     """Return the sorted names of that kind for which something was seen."""
-    return test.once(("names", kind), lambda: sorted({seen.what for seen in test.seen if seen.what.startswith(kind)}))
+    return test.once_per_event(
+        ("names", kind), lambda: sorted({seen.what for seen in test.seen if seen.what.startswith(kind)})
+    )
 
 
 def _since(test: TestFacts, what: str, begin: int) -> list[Seen]:
@@ -243,8 +245,13 @@ def _first_on_each_node(lines: Iterable[Seen], begin: int) -> dict[str, Seen]:
 
 def _application(test: TestFacts) -> _Moment | None:
     """Return when the last guest that was down responded again for good; None if one of them never did."""
+    fault, _, _ = effect_of(test)
+    # only a killed guest can recover without a bad answer
+    subjects = {run.subject for run in test.runs if run.answer == "bad" or fault.proves == "guest-killed"}
     moments = []
-    for subject in sorted({run.subject for run in test.runs if not run.subject.startswith(("node:", "network:"))}):
+    for subject in sorted(subjects):
+        if subject.startswith(("node:", "network:")):
+            continue
         try:
             recovered = recovery(test, subject)
         except Inconclusive:

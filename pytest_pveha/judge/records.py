@@ -156,7 +156,7 @@ class _Index:
         self.streaks = blind_spots.corrected(self.without_network)
 
         self.response_times = grouped(test.took, lambda took: took.probe)
-        self.cache: dict[tuple[object, ...], Any] = {}  # for ``TestFacts.once``
+        self.cache: dict[tuple[object, ...], Any] = {}  # for ``TestFacts.once_per_event``
 
 
 def _observations_by_name(test: TestFacts) -> dict[str, list[Seen]]:
@@ -190,6 +190,17 @@ def _fingerprint(test: TestFacts) -> tuple[int, ...]:
     last_streak = id(test.runs[-1]) if test.runs else 0
     lengths = len(test.seen), len(test.runs), len(test.watched), len(test.took), len(test.ledger)
     return id(test.seen), id(test.runs), *lengths, last_observation, last_streak
+
+
+def _taking_down(faults: Iterable[FaultRecord]) -> list[FaultRecord]:
+    return [fault for fault in faults if fault.down]
+
+
+def _cached[T](cache: dict[tuple[object, ...], Any], key: tuple[object, ...], compute: Callable[[], T]) -> T:
+    if key not in cache:
+        cache[key] = compute()
+    value: T = cache[key]
+    return value
 
 
 @dataclass(slots=True)
@@ -273,13 +284,23 @@ class TestFacts:
     stood_still: float = 0.0
     """The seconds for which our clock stood still meanwhile. None of the test's times counts then."""
     _indexed: _Index | None = field(default=None, repr=False, compare=False)
+    _cache: dict[tuple[object, ...], Any] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     @property
     def _index(self) -> _Index:
         """The lookup tables for this test's records, rebuilt if the records have changed."""
         if self._indexed is None or self._indexed.fingerprint != _fingerprint(self):
             self._indexed = _Index(self)
+            self._cache.clear()
         return self._indexed
+
+    def share_index(self, event: TestFacts) -> None:
+        """Use the lookup tables of the event whose observations this test has. Hundreds of tests may judge one event.
+
+        The blind spots also depend on the faults that take something down, so these must be the same.
+        """
+        has_same_losses = _taking_down(self.faults) == _taking_down(event.faults)
+        self._indexed = event._index if has_same_losses else None
 
     def told(self, what: str) -> Sequence[Seen]:
         """Return the observations with this name, in the journal's order. A final ``@`` stands for any node."""
@@ -305,11 +326,12 @@ class TestFacts:
 
     def once[T](self, key: tuple[object, ...], compute: Callable[[], T]) -> T:
         """Return the result of ``compute``, cached under ``key``, so that claims about many guests share the work."""
-        cache = self._index.cache
-        if key not in cache:
-            cache[key] = compute()
-        value: T = cache[key]
-        return value
+        _ = self._index  # it empties the cache if the records have changed
+        return _cached(self._cache, key, compute)
+
+    def once_per_event[T](self, key: tuple[object, ...], compute: Callable[[], T]) -> T:
+        """Do the same for all tests of an event. ``compute`` may read observations, but no faults or claims."""
+        return _cached(self._index.cache, key, compute)
 
     def limit(self, probe: str) -> int:
         """Return the longest gap (ns) in which the probe still counts as watched: two of its slowest periods."""

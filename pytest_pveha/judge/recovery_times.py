@@ -363,7 +363,10 @@ def _boots(test: TestFacts, guests: Mapping[str, GuestOutlook]) -> Iterator[tupl
         return
     main_fault = test.fault()
     has_effect = main_fault is not None and main_fault.bounds is not None  # an evacuation has no fault
+    never_started = guest_history.stayed_put(test)
     for sid in test.scene.guests:
+        if sid in never_started:
+            continue
         guest = guests.get(sid, GuestOutlook())
         # the outlook records the probes only of HA guests, and a move watches a guest by its probe
         is_serving = guest.ha and guest.serves

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge.intervals import changes
@@ -32,8 +34,12 @@ def nodes(test: TestFacts) -> list[str]:
     raise Inconclusive("where the guests ran before the fault is not on record")
 
 
-def running(test: TestFacts) -> dict[str, str]:
+def running(test: TestFacts) -> Mapping[str, str]:
     """Return the guests that ran before the first fault, with their nodes."""
+    return test.once(("running",), lambda: _running(test))
+
+
+def _running(test: TestFacts) -> dict[str, str]:
     places = {sid: Placement.of(guest.was) for sid, guest in sorted(test.scene.guests.items())}
     return {sid: was.node for sid, was in places.items() if was.state == "running"}
 
@@ -68,8 +74,12 @@ def reach_is_known(test: TestFacts) -> bool:
     return all(known.issuperset(fault.down) for fault in test.faults)
 
 
-def bystanders(test: TestFacts) -> dict[str, str]:
+def bystanders(test: TestFacts) -> Mapping[str, str]:
     """Return guest → node for the running guests that neither a fault nor a node's reset was to take down."""
+    return test.once(("bystanders",), lambda: _bystanders(test))
+
+
+def _bystanders(test: TestFacts) -> dict[str, str]:
     if not reach_is_known(test):
         return {}
     rebooted = reset(test)

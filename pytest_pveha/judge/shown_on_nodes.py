@@ -45,7 +45,8 @@ class ShownOnNodes:
         """Guests, each with a node on which it responded over the network."""
         self._in_use: set[tuple[str, str]] = set()
         """Storages, each with a node on which a guest with a disk there responded."""
-        for test in undamaged(facts):
+        # the tests of a group of copies have the same observations
+        for test in {test.group or test.id: test for test in undamaged(facts)}.values():
             for sid in scene.running(test):
                 self._note_responses(test, sid)
 

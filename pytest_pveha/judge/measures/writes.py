@@ -10,7 +10,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
+from functools import cached_property
 from itertools import combinations, islice, zip_longest
 from math import sqrt
 from typing import Any, Final, Protocol
@@ -60,14 +61,19 @@ class WritesReading:
     long: tuple[tuple[int, int], ...]
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True)
 class Life:
     """One incarnation of a guest, with its readings in order."""
 
     name: str
-    readings: list[WritesReading] = field(default_factory=list)
+    readings: list[WritesReading]
 
-    @property
+    @cached_property
+    def drifts(self) -> list[tuple[int, int]]:
+        """The ``_drift`` of each reading."""
+        return [_drift(self.readings, index) for index in range(len(self.readings))]
+
+    @cached_property
     def seen(self) -> list[_Seen]:
         """The readings that have its uptime."""
         return [
@@ -307,9 +313,9 @@ def judge_write_stall(test: TestFacts, subject: str, params: Mapping[str, Any]) 
 def _finished_stalls(test: TestFacts, subject: str, begin: int) -> Iterator[Measured]:
     """Yield the longest finished gap between two writes in each reading since ``begin``."""
     for life in lives_of(test, subject):
-        for index, reading in enumerate(life.readings):
+        for reading, drift in zip(life.readings, life.drifts, strict=True):
             if reading.answered > begin and (reading.gaps or since_last_write(reading)):
-                yield _longest_finished_gap(reading, _drift(life.readings, index), life, begin)
+                yield _longest_finished_gap(reading, drift, life, begin)
 
 
 def _unfinished_stalls(test: TestFacts, subject: str, begin: int) -> Iterator[Measured]:
@@ -402,7 +408,7 @@ def _open_stall(life: Life, ended: int | None) -> Measured | None:
     """
     last = life.readings[-1]
     gap_by_guest = since_last_write(last)
-    least_drift, most_drift = _drift(life.readings, len(life.readings) - 1)
+    least_drift, most_drift = life.drifts[-1]
     # A jump of the guest's clock (negative drift) is no gap. This test subtracts the smallest possible jump, and the
     # lower bound below subtracts the largest.
     if last.last_ack is None or gap_by_guest + min(0, most_drift) <= SECOND:
@@ -605,7 +611,7 @@ def _readings_with_spans(test: TestFacts, subject: str) -> list[tuple[WritesRead
 
 def _rebuilds(test: TestFacts) -> list[ValuePeriod]:
     """Return when Ceph made copies."""
-    return test.once(("rebuilds",), lambda: _read_rebuilds(test))
+    return test.once_per_event(("rebuilds",), lambda: _read_rebuilds(test))
 
 
 def _read_rebuilds(test: TestFacts) -> list[ValuePeriod]:
@@ -687,7 +693,7 @@ def _checks(test: TestFacts, subject: str) -> Sequence[LedgerCheck]:
 
 
 def _events[L: LedgerLine](test: TestFacts, subject: str, event: str, model: type[L]) -> Sequence[L]:
-    ledger = test.once(("ledger",), lambda: grouped(test.ledger, lambda line: (line.guest, line.event)))
+    ledger = test.once_per_event(("ledger",), lambda: grouped(test.ledger, lambda line: (line.guest, line.event)))
     return [line for line in ledger.get((subject, event), ()) if isinstance(line, model)]
 
 
@@ -701,16 +707,12 @@ def _why_unread(test: TestFacts, subject: str) -> str:
 
 def lives_of(test: TestFacts, subject: str) -> list[Life]:
     """Return the guest's incarnations in the order of their first reading."""
-    return test.once(("lives", subject), lambda: _read_lives(test, subject))
+    return test.once_per_event(("lives", subject), lambda: _read_lives(test, subject))
 
 
 def _read_lives(test: TestFacts, subject: str) -> list[Life]:
-    lives: dict[str, Life] = {}
-    for line in _events(test, subject, "read", LedgerRead):
-        name = line.of
-        if name:
-            lives.setdefault(name, Life(name)).readings.append(_reading(line))
-    return list(lives.values())
+    lines_by_life = grouped(_events(test, subject, "read", LedgerRead), lambda line: line.of)
+    return [Life(name, list(map(_reading, lines))) for name, lines in lines_by_life.items() if name]
 
 
 def _reading(line: LedgerRead) -> WritesReading:

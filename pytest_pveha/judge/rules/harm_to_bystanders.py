@@ -15,7 +15,7 @@ from pytest_pveha.judge import scene
 from pytest_pveha.judge.claims import UNMEASURED
 from pytest_pveha.judge.intervals import Span, touches
 from pytest_pveha.judge.measures.slowness import FEW, judge_answer_slowdown
-from pytest_pveha.judge.measures.writes import judge_write_slowdown, judge_write_stall
+from pytest_pveha.judge.measures.writes import judge_write_slowdown, judge_write_stall, lives_of
 from pytest_pveha.judge.outages import always_responded, timing_probes
 from pytest_pveha.judge.records import SECOND, TestFacts
 from pytest_pveha.judge.rules.rule import NoSubject, rule
@@ -100,10 +100,12 @@ def _harm_to(test: TestFacts, sid: str, home: str, hung: set[str]) -> Iterator[F
     # a guest that has failed needs no further findings
     if went_down is not None and went_down.counts:
         return
-    if sid not in hung:  # a node that is cut off from the others still has its disks
+    has_written = bool(lives_of(test, sid))
+    if has_written and sid not in hung:  # a node that is cut off from the others still has its disks
         yield _stalled(test, sid)
     if must_respond:
         yield _responds_slower(test, sid)
+    if has_written and must_respond:
         yield _writes_slower(test, sid)
 
 
@@ -181,14 +183,14 @@ def _responds_slower(test: TestFacts, sid: str) -> Finding | None:
     Anything that was asked of the guest in that time, such as a move or a backup, explains it.
     """
     objective = test.scene.slowdown
-    if objective is None:
+    if objective is None or not any(map(test.lengths, test.probes(sid))):
         return None
     healed = max(fault.healed_at or 0 for fault in test.faults)
     for during in (False, True):
         try:
             slowdown = judge_answer_slowdown(test, sid, {"during": during, "enough": FEW})
         except Inconclusive:
-            continue  # it has no probe, or was asked too seldom
+            continue  # it has no TCP probe, or was asked too seldom
         period = (0, healed) if during else (healed, NEVER)
         if slowdown.low > objective and not touches(period, history.asked_for(test, sid)):
             takes = "during the fault it took" if during else "it takes"
@@ -224,7 +226,7 @@ def _writes_slower(test: TestFacts, sid: str) -> Finding | None:
         try:
             slowdown = judge_write_slowdown(test, sid, {"during": during, "enough": FEW})
         except Inconclusive:
-            continue  # it is no canary, or wrote too seldom
+            continue  # it wrote too seldom
         if slowdown.low > objective:
             saw = f"{writes_take} {slowdown} as long ({slowdown.about}; allowed slowdown: {objective:g})"
             return _slowdown(test, WRITES_SLOWER(sid, saw, during=during))

@@ -56,20 +56,12 @@ def runs_on_two_nodes(test: TestFacts) -> Iterator[Breach]:
             yield Breach(sid, lives, "", BOTH_WROTE)
     begin = min(test.injection_times(), default=0)
     read_until = {node: _read_until(test, node, begin) for node in scene.nodes(test)}
-    for sid in sorted(test.scene.guests):
-        if _stayed_put(test, sid):
-            continue
+    for sid in sorted(test.scene.guests.keys() - history.stayed_put(test)):
         stays = {}
         for node, end in read_until.items():
             if spans := _surely_there(test, sid, node, begin, end):
                 stays[node] = spans
         yield from _double_runs_of(test, sid, stays)
-
-
-def _stayed_put(test: TestFacts, sid: str) -> bool:
-    """Return whether the guest's only process is the one of the first look. That holds for most of a large cluster."""
-    sightings = test.told(seen_name("runs", sid))
-    return len(sightings) == 1 and sightings[0].old is None and not test.told(seen_name("ended", sid))
 
 
 def _double_runs_of(test: TestFacts, sid: str, stays: Mapping[str, list[Span]]) -> Iterator[Breach]:

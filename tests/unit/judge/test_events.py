@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Any
 
+from pytest_pveha.judge.records import FaultRecord, TestFacts
 from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.judge.verdict import judge
+from pytest_pveha.logbook.kinds import Samples, Seen, WatchLine
 from tests.support.found import codes
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed, without
 
@@ -111,3 +114,23 @@ def test_a_test_that_skips_itself_judges_nothing() -> None:
     tests = verdicts(run)
     assert (tests[TEST]["verdict"], tests[OTHER]["verdict"]) == ("accepted", "not applicable")
     assert without(run, "claim") != run
+
+
+def test_a_test_shares_no_blind_spots_of_another_fault() -> None:
+    silent = Samples(probe="agent:vm:101", subject="vm:101", answer="bad", first=20, first_end=21, last=30, last_end=31)
+    isolation = FaultRecord("cut", "partition", {}, "event", down=("pve1",), means="isolation", before=10)
+    event = TestFacts(
+        "event",
+        runs=[silent],
+        watched={silent.probe: WatchLine(probe=silent.probe, subject="vm:101", what="agent")},
+        seen=[Seen(what="runs/vm:101@pve1", new="running")],
+        faults=[isolation],
+    )
+    with_the_fault, without_it = replace(event), replace(event, faults=[])
+
+    with_the_fault.share_index(event)
+    without_it.share_index(event)
+
+    assert with_the_fault.sampled(silent.probe) is event.sampled(silent.probe)
+    assert [streak.answer for streak in with_the_fault.sampled(silent.probe)] == ["unknown"]
+    assert without_it.sampled(silent.probe) == [silent]
