@@ -66,7 +66,7 @@ def cluster_resources(call: Call) -> list[dict[str, Any]]:
     wanted = call.params.get("type")
     resources: list[dict[str, Any]] = []
     if wanted in (None, "vm"):
-        resources += [_guest_resource(call.facts, guest) | _labels(call, guest) for guest in call.shown()]
+        resources += [_guest_resource(call, guest) for guest in call.shown()]
     if wanted in (None, "node"):
         resources += [_seen(call, _node_resource(call.facts, node)) for node in call.facts.world.nodes.values()]
     if wanted in (None, "storage"):
@@ -74,45 +74,42 @@ def cluster_resources(call: Call) -> list[dict[str, Any]]:
     return resources
 
 
-def _labels(call: Call, guest: Guest) -> dict[str, str]:
-    """Return its tags, and its pool if the token may see that (pve-manager 9.2, API2/Cluster.pm, resources)."""
-    labels = {}
-    if tags := guest.spec.tags if guest.config is None else guest.config.get("tags"):
-        labels["tags"] = tags
-    if guest.spec.pool and call.may("Pool.Audit", f"/pool/{guest.spec.pool}"):
-        labels["pool"] = guest.spec.pool
-    return labels
-
-
-def _guest_resource(facts: NodeFacts, guest: Guest) -> dict[str, Any]:
+def _guest_resource(call: Call, guest: Guest) -> dict[str, Any]:
+    """Return its row, with its pool only if the token may see that (pve-manager 9.2, API2/Cluster.pm, resources)."""
+    facts, spec = call.facts, guest.spec
     running, uptime = facts.guest_shown(guest)
-    kind = "qemu" if guest.kind == "vm" else "lxc"
+    kind = "qemu" if spec.kind == "vm" else "lxc"
     entry = {
         "cpu": 0.05 if running else 0,
         "disk": 0,
         "diskread": 0,
         "diskwrite": 0,
-        "id": f"{kind}/{guest.vmid}",
+        "id": f"{kind}/{spec.vmid}",
         "maxcpu": 1,
         "maxdisk": 0,
-        "maxmem": guest.spec.memory_bytes,
+        "maxmem": spec.memory_bytes,
         **guest_memory(facts, guest, running=running),
         "name": guest.name,
         "netin": 0,
         "netout": 0,
-        "node": facts.view.config_nodes[guest.vmid],
+        "node": facts.view.config_nodes[spec.vmid],
         "status": "running" if running else "stopped",
-        "template": int(guest.spec.template),
+        "template": int(spec.template),
         "type": kind,
         "uptime": int(uptime),
-        "vmid": guest.vmid,
+        "vmid": spec.vmid,
     }
     if running and guest.paused:
         entry["status"] = "paused"
     if guest.lock:
         entry["lock"] = guest.lock
-    shown = facts.service_shown(guest.sid)
-    return entry if shown is None else {**entry, "hastate": shown}
+    if (shown := facts.service_shown(spec.sid)) is not None:
+        entry["hastate"] = shown
+    if tags := spec.tags if guest.config is None else guest.config.get("tags"):
+        entry["tags"] = tags
+    if spec.pool and call.may("Pool.Audit", f"/pool/{spec.pool}"):
+        entry["pool"] = spec.pool
+    return entry
 
 
 @route("GET", "/cluster/nextid")
@@ -254,5 +251,7 @@ def cluster_tasks(call: Call) -> list[dict[str, Any]]:
 
     PVE compares the token's full name with the bare user's (pve-manager 9.2.11, PVE/API2/Cluster.pm).
     """
-    rows = [{**task_entry(task), "saved": str(int(task.endtime is not None))} for task in call.facts.view.tasks]
-    return [row for row in rows if call.may("Sys.Audit") or row["user"] == call.user]
+    rows = list(map(task_entry, call.facts.view.tasks))
+    for row in rows:
+        row["saved"] = "1" if "endtime" in row else "0"
+    return rows if call.may("Sys.Audit") else [row for row in rows if row["user"] == call.user]

@@ -24,11 +24,10 @@ _NUMBERS = {"onboot", "swap", "unprivileged"}
 @route("GET", "/nodes/{node}/{kind:qemu|lxc}")
 def guests(call: Call, node: str, kind: str) -> list[dict[str, Any]]:
     """Return the guests whose configuration is on this node."""
-    here = (guest for guest in call.shown() if call.facts.view.config_nodes[guest.vmid] == call.node.name)
     full = call.params.get("full") == "1"
     return [
         _guest_entry(call.facts, guest) | (_balloon(call, guest) | _of_qemu(call, guest) if full else {})
-        for guest in here
+        for guest in call.shown(on=call.node)
         if _folder(guest) == kind
     ]
 

@@ -95,11 +95,15 @@ class Call:
         if not self.may(privilege, path):
             raise ApiError(403, f"Permission check failed ({path}, {privilege})")
 
-    def shown(self) -> list[Guest]:
-        """Return the guests that the token may see."""
-        there = self.facts.view.config_nodes
-        every = [guest for guest in self.world.guests.values() if guest.vmid in there]
-        return [guest for guest in every if self.may("VM.Audit", f"/vms/{guest.vmid}")]
+    def shown(self, on: Node | None = None) -> list[Guest]:
+        """Return the guests that the token may see: all, or those whose configuration is on that node."""
+        places, permissions = self.facts.view.config_nodes, self.world.access.permissions
+        guests = []
+        for vmid, guest in self.world.guests.items():
+            is_there = vmid in places and (on is None or places[vmid] == on.name)
+            if is_there and (self.user == ROOT or "VM.Audit" in permissions(f"/vms/{vmid}")):
+                guests.append(guest)
+        return guests
 
     def writing(self) -> None:
         """Refuse the request unless the node can write to the cluster file system."""
@@ -142,7 +146,7 @@ class Route:
 
     def refused(self, access: AccessControl, parts: Mapping[str, str]) -> ApiError | None:
         """Return PVE's refusal if the token may not make this request."""
-        path = self.on.format(**parts)
+        path = self.on.format_map(parts)
         if not self.needs or access.may(path, *self.needs):
             return None
         known = [privilege for privilege in self.needs if privilege in access.known]

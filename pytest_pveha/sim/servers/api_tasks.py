@@ -47,13 +47,15 @@ def task_log(call: Call, node: str, upid: str) -> Listing:
 def listed(node: Node, params: Mapping[str, str], owner: str | None = None) -> Listing:
     """Return the node's tasks that the parameters choose; with an owner, only those that it may see."""
     source = params.get("source", "archive")
-    newest = sorted(node.tasks, key=lambda task: task.starttime, reverse=True)
+    tasks = [task for task in node.tasks if _fits(task, params)]
+    newest = sorted(tasks, key=lambda task: task.starttime, reverse=True)
     rows = list[dict[str, Any]]()
     if source in ("active", "all"):
         rows += [_running(task) for task in newest if task.endtime is None]
     if source in ("archive", "all"):
         rows += [{**task_entry(task), **_process(task)} for task in newest if task.endtime is not None]
-    chosen = [row for row in rows if _fits(row, params) and (owner is None or _sees(owner, row))]
+    user = params.get("userfilter", "").lower()
+    chosen = [row for row in rows if user in row["user"].lower() and (owner is None or _sees(owner, row))]
     start, limit = int(params.get("start", 0)), int(params.get("limit", 50))
     return Listing(chosen[start : start + limit], len(chosen))
 
@@ -68,9 +70,12 @@ def task_entry(task: PveTask) -> dict[str, Any]:
         "type": task.type,
         "upid": task.upid,
         "user": user,
-        **({"tokenid": token} if token else {}),
     }
-    return entry if task.endtime is None else {**entry, "endtime": task.endtime, "status": task.exitstatus}
+    if token:
+        entry["tokenid"] = token
+    if task.endtime is not None:
+        entry["endtime"], entry["status"] = task.endtime, task.exitstatus
+    return entry
 
 
 def _running(task: PveTask) -> dict[str, Any]:
@@ -83,13 +88,12 @@ def _process(task: PveTask) -> dict[str, int]:
     return {"pid": task.pid, "pstart": task.pstart}
 
 
-def _fits(row: Mapping[str, Any], params: Mapping[str, str]) -> bool:
-    """Return whether the task passes the filters: ``userfilter`` is part of ``user``, the others are equal."""
+def _fits(task: PveTask, params: Mapping[str, str]) -> bool:
+    """Return whether the task passes the filters of its guest, type and time."""
     return (
-        params.get("userfilter", "").lower() in row["user"].lower()
-        and params.get("typefilter") in (None, row["type"])
-        and params.get("vmid") in (None, row["id"])
-        and int(params.get("since", 0)) <= row["starttime"] <= int(params.get("until", row["starttime"]))
+        params.get("vmid") in (None, task.id)
+        and params.get("typefilter") in (None, task.type)
+        and int(params.get("since", 0)) <= task.starttime <= int(params.get("until", task.starttime))
     )
 
 
@@ -102,7 +106,7 @@ def _sees(owner: str, row: Mapping[str, Any]) -> bool:
 def _task(call: Call, upid: str) -> PveTask:
     if not _UPID.fullmatch(upid):
         raise ApiError(400, PARAMETERS, {"upid": f"unable to parse worker upid '{upid}'"})
-    for task in call.node.tasks:
+    for task in reversed(call.node.tasks):  # clients ask for the newest
         if task.upid == upid:
             return task
     raise ApiError(400, PARAMETERS, {"upid": "no such task"})

@@ -193,7 +193,7 @@ class NodeFacts:
     @property
     def ha_status(self) -> dict[str, Any]:
         """GET /cluster/ha/status/manager_status: what the master and each LRM last wrote."""
-        return self.view.manager_status
+        return self.view.ha_status
 
     @property
     def ha_resources(self) -> list[dict[str, Any]]:

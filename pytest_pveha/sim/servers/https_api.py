@@ -59,6 +59,9 @@ class _Verdict:
     until_synced: bool = False
 
 
+_AT_ONCE = _Verdict()
+
+
 class ApiServer:
     """The REST API of one node, on a port that shares the node's fate.
 
@@ -143,7 +146,8 @@ class ApiServer:
             raise ApiError(401, "invalid token value!")
         path = request.path.removeprefix(BASE) or "/"
         route, parts = find(request.method, path, world.spec.version)
-        parts = {name: unquote(value) for name, value in parts.items()}
+        if "%" in path:
+            parts = {name: unquote(value) for name, value in parts.items()}
         if refusal := route.refused(world.access, parts):
             raise refusal
         return route, parts
@@ -178,7 +182,7 @@ class ApiServer:
             return _Verdict(_refusal(error, world.spec.version), LOCK_SECONDS)
         if route.asks_ceph and world.ceph is not None and not world.ceph.answers(target):
             return _Verdict(wait=CEPH_SECONDS)
-        return _Verdict(wait=route.slow(world, target)) if route.slow is not None else _Verdict()
+        return _Verdict(wait=route.slow(world, target)) if route.slow is not None else _AT_ONCE
 
     # --- waiting -------------------------------------------------------------------------------------------------
 

@@ -354,7 +354,7 @@ def are_words_of_poll(words: Sequence[str]) -> bool:
             return True
         case ["sh", "-c", line]:
             return only_polls(line)
-        case ["exec", *program] | ["timeout", "-s", "KILL", _, *program]:
+        case ["exec", *program] | ["env", "LC_ALL=C", *program] | ["timeout", "-s", "KILL", _, *program]:
             return are_words_of_poll(program)
         case ["timeout", seconds, *program] if seconds.isdecimal():
             return are_words_of_poll(program)

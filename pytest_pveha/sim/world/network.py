@@ -218,6 +218,8 @@ class Network:
 
     def hears(self, hearer: Node, speaker: Node, protocol: str, source_port: int, port: int, link: int = 0) -> bool:
         """Return whether neither the speaker's output filter nor the hearer's input filter drops the packet."""
+        if not (self._tables[speaker.name] or self._tables[hearer.name]):
+            return True
         packet = Packet(self.address(speaker, link), self.address(hearer, link), protocol, source_port, port)
         return not self._dropped(speaker, OUT, packet) and not self._dropped(hearer, IN, packet)
 

@@ -46,7 +46,7 @@ class Pmxcfs:
         """Return the node with each guest's configuration; as ``node`` reads it, if given."""
         if node is not None and node.frozen is not None:
             return dict(node.frozen.places)
-        return {guest.vmid: guest.config_node for guest in self._world.guests.values()}
+        return {vmid: guest.config_node for vmid, guest in self._world.guests.items()}
 
     def lock_at(self, node: Node, path: str) -> Lock | None:
         """Return the lock whose folder the node sees at that path."""

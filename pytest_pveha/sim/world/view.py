@@ -51,16 +51,22 @@ class ClusterView:
 
     @cached_property
     def manager_status(self) -> Facts:
-        """``data`` of ``/cluster/ha/status/manager_status``: manager_status, lrm_status, quorum.
+        """A copy of ``ha_status``."""
+        copied: Facts = _copied(self.ha_status)
+        return copied
+
+    @cached_property
+    def ha_status(self) -> Facts:
+        """``data`` of ``/cluster/ha/status/manager_status``: manager_status, lrm_status, quorum. It is no copy.
 
         The LRMs are those of the nodes that the master lists (pve-ha-manager 5.2, API2/HA/Status.pm).
         """
-        manager = _copied(self._content.manager) if "master_node" in self._content.manager else {"node_status": {}}
+        manager = dict(self._written_by_master) or {"node_status": {}}
         if manager["node_status"] and self._world.timeline.now < _GONE * SECOND:
-            manager["node_status"] |= dict.fromkeys(self._world.spec.removed_nodes, "gone")
+            manager["node_status"] = manager["node_status"] | dict.fromkeys(self._world.spec.removed_nodes, "gone")
         lrms = {name: self._content.lrm.get(name, {"mode": "unknown"}) for name in manager["node_status"]}
         return {
-            **({"lrm_status": _copied(lrms)} if lrms else {}),
+            **({"lrm_status": lrms} if lrms else {}),
             "manager_status": manager,
             # PVE shows this one as text
             "quorum": {"node": self.node, "quorate": "1" if self.quorate else ""},
@@ -75,12 +81,12 @@ class ClusterView:
         """Return one HA resource as configured, and its status at the master. These two are no copies."""
         return self._content.resources.get(sid), self._written_by_master.get("service_status", {}).get(sid)
 
-    @property
+    @cached_property
     def ignores_services(self) -> bool:
         """Whether HA is disarmed with the resource mode ``ignore``."""
         return bool(self._written_by_master.get("disarm", {}).get("mode") == "ignore")
 
-    @property
+    @cached_property
     def _written_by_master(self) -> Facts:
         return self._content.manager if "master_node" in self._content.manager else {}
 

@@ -15,7 +15,9 @@ from pytest_pveha.sim.servers.shell import only_polls
 ATTACHED = "timeout -s KILL 3 lxc-attach -n 105 --keep-env --"
 
 
-@pytest.mark.parametrize("line", [in_one_session([PROCESSES.line(1), QUORUM.line(1)]), f"{ATTACHED} true"])
+@pytest.mark.parametrize(
+    "line", [in_one_session([PROCESSES.line(1), QUORUM.line(1)]), f"{ATTACHED} true", "env LC_ALL=C ping -c 1 10.0.0.1"]
+)
 def test_the_simulator_compares_no_ports_after_a_poll(line: str) -> None:
     assert only_polls(f"{PRELUDE}timeout -s KILL 5 sh -c {shlex.quote(line)} </dev/null")
 

@@ -49,6 +49,8 @@ def options(args: list[str], *names: str) -> list[str]:
     """Return the values of all of these options."""
     values = []
     for at, arg in enumerate(args):
+        if not arg.startswith(names):
+            continue
         for name in names:
             if arg == name and at + 1 < len(args):
                 values.append(args[at + 1])
