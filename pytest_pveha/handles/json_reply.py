@@ -23,7 +23,7 @@ Perl's false is an empty text (``quorum.quorate`` is "1" or "", recorded on 9.1.
 """
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # a frozen one takes three times as long to make, and polled lists have hundreds of rows
 class JsonObject:
     """An object in a reply, and its place there: ``GET /cluster/status [2]``."""
 
@@ -49,6 +49,8 @@ class JsonObject:
     def count(self, key: str, default: int | None = None) -> int:
         """Return the whole number under that key, at least 0. Accepts digits as text."""
         value = self._value(key, _NEEDED if default is None else default)
+        if type(value) is int and 0 <= value < _LARGEST:
+            return value
         digits = isinstance(value, str) and value.isascii() and value.isdigit() and len(value) <= 19
         whole = type(value) is int or (isinstance(value, float) and value.is_integer())
         number = int(value) if digits or whole else None

@@ -141,7 +141,7 @@ class Agent:
         self._api = api
 
     def ping(self, deadline: Deadline | None = None) -> None:
-        once_per_plan((self._api, self._path("ping")), lambda: self._query("ping", deadline))
+        once_per_plan((self._api, "ping", self.sid, self.node), lambda: self._query("ping", deadline))
 
     def time(self, deadline: Deadline | None = None) -> tuple[int, Instant, Instant]:
         """Return the guest's wall clock (ns since 1970), and the moments by our clock between which it was read."""

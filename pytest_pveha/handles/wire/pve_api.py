@@ -254,6 +254,8 @@ class PveApi:
         if at is None:
             in_turn = [(self._current + step) % count for step in range(count)]
             shunned = self.shunned
+            if not shunned:
+                return in_turn
             return [index for index in in_turn if self._servers[index].endpoint.name not in shunned] or in_turn
         named = [index for index, server in enumerate(self._servers) if server.endpoint.name == at]
         if not named:
