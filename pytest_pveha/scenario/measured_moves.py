@@ -59,7 +59,7 @@ class MeasuredMoves:
             watch.for_moves(self._evacuation.guests)
             with watch.fast():
                 observer.look()
-                watch.take_baseline()
+                watch.take_baseline(compares=False)
                 # a moving guest that doesn't respond even before its move has no downtime to measure
                 silent = [
                     guest for guest in self._probed if guest.sid in moved and observer.guest_answers.silent(guest)

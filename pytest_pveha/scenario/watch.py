@@ -407,10 +407,13 @@ class Watch:
             if not self._fast_depth:
                 self._sampler.slow()
 
-    def take_baseline(self) -> None:
+    def take_baseline(self, *, compares: bool = True) -> None:
         """Collect enough responses and writes for a comparison with those after a fault. Call this inside ``fast``.
 
         Before a later fault of the same test, the baseline exists, and the probes only need a moment to speed up.
+
+        Args:
+            compares: False if it only matters which guests respond, and not how fast.
         """
         site = self._observer.site
         self.add_services()
@@ -418,7 +421,7 @@ class Watch:
             site.clock.sleep(BEFORE_LATER_FAULT)
         else:
             slowest_rate = min(self._rates.values(), default=site.probes_per_second)
-            seconds_for_enough = (ENOUGH + SPARE_PROBES) / slowest_rate
+            seconds_for_enough = ((ENOUGH if compares else 1) + SPARE_PROBES) / slowest_rate
             site.clock.sleep(max(BEFORE_FAULT, seconds_for_enough))
 
         deadline = site.clock.deadline(EXTRA_PROBING)

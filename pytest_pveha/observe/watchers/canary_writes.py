@@ -6,9 +6,11 @@ The journal has numbers, digests and the distribution of times, not every write.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
+from itertools import batched
 from typing import Final
 
 from pytest_pveha.clock import SECOND, Deadline, Task
@@ -20,6 +22,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, together, wrong, 
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.durable_writes import DurableWrites
+from pytest_pveha.passes import AT_ONCE
 from pytest_pveha.terms.finding import define
 
 CALM: Final = 60
@@ -72,11 +75,23 @@ class CanaryWrites:
     def start(self, guests: Iterable[Guest]) -> bool:
         """Write into the canaries among these guests, and read them back, until ``stop``. Return whether any is new."""
         new = {guest.sid: guest for guest in guests if guest.canary and guest.sid not in self._readers}
-        for sid, node in self._located(new):
-            reader = self._readers[sid] = Reader(self._observer, new[sid], self._run, self._pace, node)
-            reader.look()
-            self._tasks.append(self._observer.site.clock.spawn(f"ledger-{sid.replace(':', '-')}", reader.loop))
+
+        def begin(sid: str, node: str) -> None:
+            self._readers[sid] = Reader(self._observer, new[sid], self._run, self._pace, node)
+            self._readers[sid].look()
+
+        self._for_each(new, begin)
+        for sid in new:
+            loop = self._readers[sid].loop
+            self._tasks.append(self._observer.site.clock.spawn(f"ledger-{sid.replace(':', '-')}", loop))
         return bool(new)
+
+    def _for_each(self, sids: Iterable[str], act: Callable[[str, str], None]) -> None:
+        """Call ``act`` with each guest and its node, for several at a time. A program in a guest takes a second."""
+        for located in batched(self._located(list(sids)), AT_ONCE, strict=False):
+            with ExitStack() as tasks:
+                for sid, node in located:
+                    tasks.callback(self._observer.site.clock.spawn("canary", partial(act, sid, node)).join)
 
     def _located(self, sids: Iterable[str]) -> Iterator[tuple[str, str]]:
         """Yield each guest with its present node. Each reader would otherwise fetch the list of all guests.
@@ -130,8 +145,7 @@ class CanaryWrites:
             task.wake()
             task.join()
         self._tasks.clear()
-        for sid, node in self._located(self._readers):
-            self._readers[sid].last_look(LAST, node)
+        self._for_each(self._readers, lambda sid, node: self._readers[sid].last_look(LAST, node))
 
     def write_again(self) -> Answer:
         """Say whether a new write reaches the disk of every canary that runs."""
@@ -184,12 +198,15 @@ class CanaryWrites:
     def clear(self) -> dict[str, str]:
         """Remove our program and its files from all canaries. Return the guests where that failed, with the reason."""
         left = {}
-        for sid, node in self._located(self._readers):
+
+        def clear_one(sid: str, node: str) -> None:
             if trouble := self._readers[sid].clear(node):
                 left[sid] = trouble
+
+        self._for_each(self._readers, clear_one)
         self._readers.clear()
         self._pace = ReadRate()
-        return left
+        return dict(sorted(left.items()))
 
     def look_into(self, sid: str, copy: str, node: str) -> None:
         """Write how many of a canary's writes are in its copy: a restored backup, or a replica that was started.
