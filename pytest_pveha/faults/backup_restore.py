@@ -35,7 +35,7 @@ from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.storage import Restore
 from pytest_pveha.logbook.kinds import BackupLine, Note
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.copies import Original, RestoredCopy, age, can_respond, original, restore_failed
+from pytest_pveha.observe.copies import Original, RestoredCopy, age, can_respond, has_tag, original, restore_failed
 from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.failover.model import LostParts
 from pytest_pveha.observe.observer import Observer
@@ -285,8 +285,7 @@ class GuestRestored(Fault):
 
     def owns(self, settings: Mapping[str, str], *, restored: bool) -> bool:
         """Whether that configuration is ours: we restored to it, and it has our tag or is a restore's stub."""
-        tags = re.split(r"[;, ]", settings.get("tags", ""))
-        return restored and (self.tag in tags or without_identity(settings).keys() <= STUB)
+        return restored and (has_tag(settings, self.tag) or without_identity(settings).keys() <= STUB)
 
     def _take_undo_step(self, observer: Observer) -> bool:
         """Take one step towards removing the copy. Return False if nothing of ours is left to remove.

@@ -43,13 +43,14 @@ def booted_copy(
     together = _starts_together(whole_run) if test.group else {}
     terms = GroupTerms(objectives, lambda sid: _may_join(whole_run, sid), untried, together)
     if isinstance(own, Scenario):
-        results = boot_copies(own, [guest], terms)
+        results = boot_copies(own, [guest], terms, whole_run.restore_speed)
     else:
         event = whole_run.events[test.event or ""]
 
         def copies_together(run: Scenario) -> dict[str, RestoredCopy | BaseException]:
             """The copies of one node's guests are started at once, and each gets its services back."""
-            return boot_copies(run, [run.site.guests[sid] for sid in event.values[_GUESTS]], terms)
+            guests = [run.site.guests[sid] for sid in event.values[_GUESTS]]
+            return boot_copies(run, guests, terms, whole_run.restore_speed)
 
         if not event.begun:
             assert test.declared is not None

@@ -512,7 +512,7 @@ def reaches(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str])
     reasons += [
         f"the address {mac} is the original's" for mac in sorted(addresses(settings) & addresses(original_settings))
     ]
-    if copy.tag not in re.split(r"[;, ]", settings.get("tags", "")):
+    if not has_tag(settings, copy.tag):
         reasons.append(f"our tag is not on it ({settings.get('tags', 'none')})")
     if "smbios1" in settings and settings["smbios1"] == original_settings.get("smbios1"):
         reasons.append("its UUID is the original's")
@@ -531,6 +531,10 @@ def _foreign_drives(observer: Observer, copy: RestoredCopy, settings: Mapping[st
         return drives
     own_volumes = site.backups.disks(restore.storage, copy.sid, copy.node)
     return {key: volume for key, volume in drives.items() if volume not in own_volumes}
+
+
+def has_tag(settings: Mapping[str, str], tag: str) -> bool:
+    return tag in re.split(r"[;, ]", settings.get("tags", ""))
 
 
 def settings_of(observer: Observer, copy: RestoredCopy) -> dict[str, str]:

@@ -65,6 +65,7 @@ from pytest_pveha.run.site_access import SiteAccess
 from pytest_pveha.run.site_states import SiteStates, first_snapshot, shared_snapshot, wait_for_moving_services
 from pytest_pveha.run.steering import Steering, without_changes
 from pytest_pveha.run.stop_requests import StopRequests
+from pytest_pveha.scenario.copy_groups.restore_speed import RestoreSpeed
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.played_events import Event, Happening
@@ -121,6 +122,7 @@ class Run:
         """The pass of readiness tests that follow each other; None in a test that may break something."""
         self.events: dict[str, Happening] = {}
         """The events of this run by id."""
+        self.restore_speed = RestoreSpeed()
         self.cast = NodeChooser()
         """Remembers which nodes have played which roles, so that they take turns."""
         self.steering = Steering()

@@ -48,13 +48,14 @@ class GroupTerms:
         return max(_SHORTEST_HOLD, self.objectives.rto.of(guest) - ha_timers.FENCED[0])
 
 
-def boot_copies(run: Scenario, guests: Sequence[Guest], terms: GroupTerms) -> dict[str, RestoredCopy | BaseException]:
+def boot_copies(
+    run: Scenario, guests: Sequence[Guest], terms: GroupTerms, speed: RestoreSpeed
+) -> dict[str, RestoredCopy | BaseException]:
     """Restore, boot, check and remove a copy of each guest. Return that copy, or the error that has ended it."""
     for guest in guests:
         with run.only_for(guest.sid):
             run.check(verified(guest))
     results: dict[str, RestoredCopy | BaseException] = {}
-    speed = RestoreSpeed(terms.objectives.restore_rto)
     while left := [guest for guest in guests if guest.sid not in results]:
         neighbours = [guest for guest in guests if not isinstance(results.get(guest.sid), BaseException)]
         for member in _Group(run, terms, speed).boot(left, neighbours):
@@ -101,7 +102,12 @@ class _Group:
             self._settle_in_turns()
             for member in list(self._started):
                 self._finish(member)
+            self._stop_all()
         return members
+
+    def _stop_all(self) -> None:
+        """Stop the copies side by side, because they are removed one after the other."""
+        side_by_side(self._observer, (member.stop() for member in self._members.values() if member.is_there))
 
     def _member(self, guest: Guest, *, is_needed: bool = False) -> Member:
         member = Member(self._run, guest, self._terms.hold(guest), is_needed=is_needed)
@@ -110,7 +116,7 @@ class _Group:
 
     def _restore(self, members: Sequence[Member], node: str) -> None:
         """Restore the group's own copies: side by side, as far as their times have room for that."""
-        first = members[:1] if self._speed.is_needed else []
+        first = members[:1] if self._speed.is_needed(self._terms.objectives.restore_rto) else []
         self._restore_at_once(first, node)
         self._restore_at_once(members[len(first) :], node)
         for member in self._too_slow_to_share:
@@ -131,7 +137,8 @@ class _Group:
                 choice = choice.fitted(site)
             elif self._may_shrink and self._room is not None:
                 choice = self._room.shrunk(choice, max(1, self._followers))
-            if is_shared and not (member.is_needed or self._speed.may_share(choice.backup.size)):
+            may_share = self._speed.may_share(choice.backup.size, self._terms.objectives.restore_rto)
+            if is_shared and not (member.is_needed or may_share):
                 self._too_slow_to_share.append(member)
             elif self._takes_room(choice, is_first=not others):
                 began = site.clock.now().mono

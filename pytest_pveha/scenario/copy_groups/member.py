@@ -36,6 +36,8 @@ from pytest_pveha.terms.sizes import gib
 
 _OWN_ERRORS: Final = (NotMet, CantTell, NoEffect, PreflightRefused, SiteError, UnsafeTarget)
 """These end only the copy that they concern."""
+_STOPS: Final = 10.0
+"""Seconds for which we wait until a checked copy has stopped."""
 _LATE_PORTS: Final = 240.0
 """Seconds after its first start for which we try a copy's ports, if we don't know which to expect."""
 
@@ -181,6 +183,14 @@ class Member(OneCopy):
         except NotMet as error:
             raise CantTell(f"the copy of {self.sid} boots a second time", 0.0, error.last_seen) from None
         yield from self.follow(may_be_helped)
+
+    def stop(self) -> Steps[None]:
+        """Stop the checked copy if it still has our tag. If that fails, its removal tries again."""
+        copy = self.copy
+        with suppress(SiteError, NotMet, CantTell):
+            if copies.has_tag(copies.settings_of(self._observer, copy), copy.tag):
+                self._run.site.copies.stop(copy.sid, copy.node, self._clock.deadline(READ))
+                yield replace(copies.stopped(copy), limit=_STOPS)
 
     def follow(self, may_be_helped: Callable[[Member], bool]) -> Steps[None]:
         """Wait until its services are back. After its hold, stop if other copies may help it, or nothing can."""
