@@ -35,7 +35,7 @@ def site_to_accept(nodes: int, guests: int) -> dict[str, Any]:
     """Return the same site with all that a complete acceptance needs: restores, room, and migrations for a reboot."""
     site = ordinary_site(nodes, guests)
     site["test_guests"] = {"ids": [9100, 9199]}
-    site["backup"]["restore"] = {"ids": [9200, 9209], "storage": "vms"}
+    site["backup"]["restore"] = {"ids": [9200, 9299], "storage": "vms"}  # as many as init proposes
     site["simulator"] |= {"node_memory": "1024 GiB", "backup": {"space": "900000 GiB"}, "shutdown_policy": "migrate"}
     return site
 

@@ -316,7 +316,8 @@ NO_ROOM_TOGETHER: Final = GapCode(
     _UNPROVABLE,
     "Not all copies of guests that fail together could boot at once. If they slow each other, its recovery may take "
     "{latest:length}, and its RTO is {rto:limit}.",
-    "Free memory and space for more copies, or agree on a longer RTO in `objectives.tiers`.",
+    "Make room for more copies: memory, space, and VMIDs in `backup.restore.ids`. Or agree on a longer RTO in "
+    "`objectives.tiers`.",
 )
 NEED_UNPROVEN: Final = GapCode(
     "need-unproven", _UNPROVABLE, "It needs {needs:listed}, whose return isn't proven.", "Prove {needs:listed} first."
