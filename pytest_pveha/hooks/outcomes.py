@@ -38,7 +38,7 @@ from pytest_pveha.run.planning.reaches import ways
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection.hazards import EarlierResult
 from pytest_pveha.run.selection.next_step import next_emptied, pass_on_evacuation
-from pytest_pveha.run.selection.suite_test import SuiteTest, suite_test
+from pytest_pveha.run.selection.suite_test import SuiteTest, event_of, suite_test
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.scenario.roles import Fit
 from pytest_pveha.scenario.ruled_out import skip_for
@@ -295,10 +295,18 @@ class Outcomes:
         if test.pin.node:
             run.stage.empty(run.guard.emptied or None, partial(self._approve_moves, run, test))
         run.cables.try_on(with_cables)
+        run.stage.early_trials.returning_to = run.guard.emptied if self._is_last_on_its_node(test) else ""
         # if test guests have come or gone, pytest must forget its cached fixture ``guests``
         if run.site.guests != self._guests and run.declared.own:
             self._guests = run.site.guests
             _forget("guests", test.item)
+
+    def _is_last_on_its_node(self, test: SuiteTest) -> bool:
+        """Return whether the next test that breaks something, if there is one, makes production return."""
+        for later in _tests_after(test):
+            if later.declared is not None and self._runs(later) and event_of(later) != event_of(test):
+                return later.pin.all_at_home or later.pin.node not in ("", test.pin.node)
+        return True
 
     def _approve_moves(self, run: Run, test: SuiteTest, down_for: float) -> None:
         """Raise if the test's faults would be refused, so that production doesn't leave its node in vain.
@@ -388,6 +396,8 @@ class Outcomes:
             pytest.fail("inconclusive: the journal says nothing of this test", pytrace=False)
         self._progress.result(verdict)
         self._judged.append(_result(run, test, verdict))
+        if test.declared is not None:
+            run.stage.note_verdict(verdict.verdict)
         item.user_properties += properties(verdict, simulated=run.declared.simulated)
         if _is_bug(error):
             raise error
@@ -445,6 +455,8 @@ class Outcomes:
         # only harm, a watchdog's test, and the repetition of an earlier failure decide whether later tests may run
         if did_harm or test.footprint.tries_watchdog or test.id in run.asked.history.failed:
             self._judged.append(_result(run, test, verdict))
+        if did_harm:
+            run.stage.note_verdict(verdict.verdict)
         self._progress.result(verdict)
         test.item.user_properties += properties(verdict, simulated=run.declared.simulated)
         return message(verdict) if is_our_error else None

@@ -102,6 +102,8 @@ class Observer:
         self.tell = tell
         self.requested = set(requested)
         """The HA services that we asked HA to start, stop or disable. Such a request for any other is not ours."""
+        self.trial_vmids: set[str] = set()
+        """The VMIDs that the guests of our trials have had. Their tasks explain nothing about other guests."""
         self.left_down = frozenset[str]()
         """The guests that stay down while the present faults last, with the consent's leave. Nobody waits for them."""
         self.explained: dict[Change, ChangeAuthor] = {}

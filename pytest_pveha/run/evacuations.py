@@ -86,6 +86,7 @@ class Evacuations:
         found: the nodes' software as the run found it; see ``routes``.
         allowed: by default, all that the consent allows or that the plan asks for.
         failed_shutdowns: node → an earlier run's finding. It refuses the node while one of its guests would stop.
+        preferred: the targets that save a test guest's round trip.
     """
 
     def __init__(
@@ -99,12 +100,14 @@ class Evacuations:
         found: Mapping[str, routes.Software] | None = None,
         allowed: Allowance | None = None,
         failed_shutdowns: Mapping[str, Finding] | None = None,
+        preferred: Collection[str] = (),
     ) -> None:
         """Prepare to plan how each node's production guests leave it. ``own`` are the run's test guests."""
         self._inventory, self._site, self._own = inventory, site, own
         self._assume_shutdowns = assume_shutdowns
         self._at_once, self._found_software = at_once, found or {}
         self._failed_shutdowns = failed_shutdowns or {}
+        self._preferred = preferred
         self.allowed = allowed or Allowance(inventory.may_stop_for_memory, inventory.may_restart)
         updating = inventory.updating
         self.facts = MoveFacts(site, returns_updated=updating, targets_updated=updating and not at_once)
@@ -173,27 +176,32 @@ class Evacuations:
             return Evacuation(node)
 
     def _few_targets(self, node: str, candidates: Collection[str], reserved: Mapping[str, int]) -> list[str]:
-        """Return as few of the candidates as can easily carry the node's load, those with the most free memory first.
+        """Return as few of the candidates as can easily carry the node's guests, those with the most free memory first.
 
-        Each target costs a test guest's round trip and a lone first guest, on the way out and on the way home.
+        Each target costs a test guest's round trip, and a lone first guest on the way out and on the way home. The
+        preferred ones come first, unless that takes more targets.
         """
-        state = self.facts.state
-        free = free_memory(state.memory)
+        free = free_memory(self.facts.state.memory)
         ranked = sorted(candidates, key=lambda target: (reserved[target] - free.get(target, 0), target))
         if self._inventory.updating:  # production may have to stay there for days
             return ranked[:UPDATE_TARGETS]
-        loads = self.facts.loads
-        if not loads.keys() >= {node, *ranked}:
-            return ranked
-        memory_left = float(sum(needs(row) for sid, row in state.guests.items() if state.running.get(sid) == node))
-        cpus_left = loads[node].busy
-        for count, target in enumerate(ranked, 1):
+        preferred_first = sorted(ranked, key=lambda target: target not in self._preferred)
+        return min(self._enough_of(preferred_first, node), self._enough_of(ranked, node), key=len)
+
+    def _enough_of(self, targets: list[str], node: str) -> list[str]:
+        """Return the first targets that together have room for the node's guests; all if they don't."""
+        state, loads = self.facts.state, self.facts.loads
+        if not loads.keys() >= {*targets}:
+            return targets
+        guests = [row for sid, row in state.guests.items() if state.running.get(sid) == node]
+        memory_left, cpus_left = float(sum(map(needs, guests))), sum(row.busy for row in guests)
+        for count, target in enumerate(targets, 1):
             total, used = state.memory[target]
             memory_left -= max(0, MEMORY_LIMIT * total - used)
             cpus_left -= max(0, CPU_LIMIT * loads[target].cpus - loads[target].busy)
             if memory_left <= 0 and cpus_left <= 0:
-                return ranked[:count]
-        return ranked
+                return targets[:count]
+        return targets
 
     @cached_property
     def _software(self) -> dict[str, routes.Software]:

@@ -577,6 +577,7 @@ class Run:
             addresses=self._states.addresses,
             keep_going=keep_going,
             shared=self._shared_pass,
+            meanwhile=self.stage.early_trials,
         )
         return self._scenario
 

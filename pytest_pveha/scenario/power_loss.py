@@ -66,7 +66,8 @@ class PowerLoss:
         """
         now = self._run.site.clock.now().mono
         back_for = (now - (self._run.observer.began(f"membership/{self.victim.name}") or now)) // SECOND
-        self._run.hold(f"{BRIEF_WATCH if briefly else max(BRIEF_WATCH, LONG_WATCH - back_for)} s")
+        seconds = BRIEF_WATCH if briefly else max(BRIEF_WATCH, LONG_WATCH - back_for)
+        self._run.hold_to_the_end(f"{seconds} s", at_least=f"{BRIEF_WATCH} s")
 
     # --- Ceph --------------------------------------------------------------------------------------------------------
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import replace
+from typing import Protocol
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import CantTell, EvidenceError, HealFailed, NotMet, NotThere, PreflightRefused, SiteError
@@ -63,6 +64,17 @@ FAULT_HOLD_INTERVAL = 2.0
 """Seconds between two polls while a test holds a fault, whose first seconds count."""
 
 
+class Meanwhile(Protocol):
+    """The run's own work, which may fill a test's last wait. ``run.preparation.early_trials`` implements it."""
+
+    @property
+    def seconds(self) -> float:
+        """How long the work that could begin now usually takes."""
+
+    def run(self, *, is_watching: bool) -> None:
+        """Do the work for which there is time. ``is_watching`` says that a long watch isn't over yet."""
+
+
 @methods_take_handles
 class Scenario:
     """One test on the site. The test's observations, actions and claims all go into the journal."""
@@ -82,6 +94,7 @@ class Scenario:
         addresses: Addresses | None = None,
         keep_going: bool = False,
         shared: Pass | None = None,
+        meanwhile: Meanwhile | None = None,
     ) -> None:
         """Set up the test's probes, faults and claims.
 
@@ -95,6 +108,11 @@ class Scenario:
             shared: the cached reads of the preceding readiness tests, which this test's first check reuses.
         """
         self._shared_pass = shared
+        self._meanwhile = meanwhile
+        self._watches_until = 0
+        """When the test may end at the earliest (mono ns)."""
+        self._has_claims = False
+        """Whether the test has come as far as its claims."""
         self.seed = seed
         self.before = before
         self._observer = observer
@@ -213,6 +231,16 @@ class Scenario:
     def hold(self, duration: str) -> None:
         """Keep watching the site for ``duration``, because some failures come late."""
         self._hold(duration, since=self._clock.now().mono, interval=HOLD_INTERVAL)
+
+    def hold_to_the_end(self, duration: str, *, at_least: str) -> None:
+        """Like ``hold``, but the time after ``at_least`` may pass after the claims, beside the run's trials.
+
+        The rules that every test must meet still apply then. A trial's load thus never counts as a slowdown.
+        """
+        now, seconds = self._clock.now().mono, parse_duration(duration)
+        for_trials = self._meanwhile.seconds if self._meanwhile else 0.0
+        self.hold(f"{max(parse_duration(at_least), seconds - for_trials):.0f} s")
+        self._watches_until = now + round(seconds * SECOND)
 
     def hold_broken(self, duration: str) -> None:
         """Keep watching the site until the active fault has lasted for ``duration``."""
@@ -473,6 +501,7 @@ class Scenario:
         """Bring the readings up to date, collect enough response times, and end the measuring period."""
         self._watch.read_after_waits()
         self._watch.collect_response_times(judged=True)
+        self._has_claims = True
 
     def _write_audit(self, check: Audit | Check, answer: Answer) -> None:
         """Write the answer of an audit or readiness check to the journal, with its findings."""
@@ -563,6 +592,19 @@ class Scenario:
         is_less_ready = any(finding.counts for finding in findings.get("ready", ()))
         self._left_changed = is_reconfigured or is_less_ready
 
+    def _use_last_wait(self) -> None:
+        """Let the run do its own work if the test has come to its end, and watch for the rest of a long hold.
+
+        That work needs a healed site, but not the lock for which the LRM of a fenced node may still wait.
+        """
+        if not self._has_claims:
+            return
+        if self._meanwhile and self._meanwhile.seconds:
+            self._restore_site(replace(self._found, guarded={}))
+            self._meanwhile.run(is_watching=self._clock.now().mono < self._watches_until)
+        if (seconds_left := (self._watches_until - self._clock.now().mono) // SECOND) > 0:
+            self.hold(f"{seconds_left} s")
+
     def _heal_and_stop_watching(self) -> None:
         """Restore and audit the site if the test injected a fault. Signals and journal errors wait until the end."""
         try:
@@ -571,7 +613,8 @@ class Scenario:
                 self._watch.ledger.stop()
                 if self._session.touched:  # without a fault, every difference is the work of others
                     self._examine_moved_guests()
-                    self._restore_site()
+                    self._use_last_wait()
+                    self._restore_site(self._found)
                     self._observer.questions.clear()  # withdraws all requests to operators
                     self._register.closed()  # this test leaves nothing for `pveha heal`
                     self._run_audits()
@@ -579,8 +622,8 @@ class Scenario:
         finally:
             self._stop_watching()
 
-    def _restore_site(self) -> None:
-        """Return the site to its original state. Raises HealFailed if that fails, or if a fault is unhealed."""
+    def _restore_site(self, found: Snapshot) -> None:
+        """Return the site to that state. Raises HealFailed if that fails, or if a fault is unhealed."""
         with ExitStack() as probing:
             if self._baseline is not None and self._baseline.moved(self.before):
                 probing.enter_context(self._watch.fast())  # a migration home pauses a guest for under a second
@@ -588,7 +631,7 @@ class Scenario:
             may_relocate = not self._session.unhealed
             heal_site(
                 self._observer,
-                self._found,
+                found,
                 self._objectives.settle,
                 self._without_ha,
                 may_relocate=may_relocate,

@@ -72,7 +72,7 @@ class Moving(Played):
         self.file.write_text("".join(f"{key}: {json.dumps(one)}\n" for key, one in (INVENTORY | self.blocks).items()))
         return load(self.file)
 
-    def evacuations(self, own: Sequence[OwnGuest] = (), **options: bool) -> Evacuations:
+    def evacuations(self, own: Sequence[OwnGuest] = (), **options: Any) -> Evacuations:
         return Evacuations(self.inventory(), self.site, own, **options)
 
     def refusals(self, node: str = "pve1", own: Sequence[OwnGuest] = ()) -> list[str]:

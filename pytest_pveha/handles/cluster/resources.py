@@ -32,6 +32,8 @@ class GuestRow:
     tags: tuple[str, ...] = field(default=(), compare=False)
     """In lower case."""
     pool: str = field(default="", compare=False)
+    busy: float = field(default=0.0, compare=False)
+    """How many of its processors are in use."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +82,7 @@ def parse_guest(row: JsonObject) -> GuestRow:
         cpus=row.number("maxcpu", 0),
         tags=tuple(re.findall(r"[^;,\s]+", tags)),
         pool=str(row.values.get("pool") or ""),
+        busy=row.number("maxcpu", 0) * row.number("cpu", 0),
     )
 
 

@@ -101,8 +101,10 @@ class ClusterTasks:
 
     def _read(self) -> None:
         site, self._read_at = self._observer.site, self._now()
+        of_trials = self._observer.trial_vmids - {GuestId.of(sid).number for sid in site.guests.sids}
         for task in site.cluster.recent_tasks(self._since) if site.cluster.proxmox else ():
-            self._tasks[task.type, task.id, task.node, task.began] = task, as_task(task, self._read_at + EVERY)
+            if task.id not in of_trials:
+                self._tasks[task.type, task.id, task.node, task.began] = task, as_task(task, self._read_at + EVERY)
 
     def _now(self) -> float:
         return self._observer.site.clock.now().utc / SECOND

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping, Set
+from collections.abc import Callable, Collection, Iterator, Set
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
+from itertools import pairwise
 
 from pytest_pveha.clock import SECOND, heed_interrupt
 from pytest_pveha.errors import EvidenceError, PreflightRefused, PvehaError, StopAsked, Unrecorded
@@ -23,11 +24,13 @@ from pytest_pveha.passes import one_pass
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.backup_jobs import wait_for_backups
 from pytest_pveha.run.evacuations import Evacuations
+from pytest_pveha.run.preparation.early_trials import EarlyTrials
 from pytest_pveha.run.preparation.guests import StageGuests
 from pytest_pveha.run.preparation.late_harm import LateHarm
 from pytest_pveha.run.preparation.servicing import Servicing
 from pytest_pveha.run.preparation.steps import Steps
 from pytest_pveha.run.preparation.trials import Trials, nodes_hit
+from pytest_pveha.run.preparation.tried_routes import TriedRoutes
 from pytest_pveha.run.run_journal import RunJournal, writing_for
 from pytest_pveha.scenario.measured_moves import MeasuredMoves
 from pytest_pveha.scenario.objectives import Objectives
@@ -97,6 +100,8 @@ class Stage:
         self.steps = Steps(self._observer, journal)
         self._guests = StageGuests(inventory, staging, changes, self.steps)
         self.trials = Trials(inventory, staging, changes, journal, self.steps)
+        self.early_trials = EarlyTrials(self.trials, self.steps, changes, self._may_go_on)
+        self._routes = TriedRoutes(self._moves, journal)
         self.servicing = Servicing(changes, journal, self._guests, self.require_unharmed, on_change)
 
         self._creation_begun = False
@@ -109,10 +114,9 @@ class Stage:
         """Guest and its identity → how often it has turned up on an emptied node."""
         self._allowed = {planned.node: Allowance.of(planned) for planned in staging.emptied}
         """Node → the stops that the plan has announced for it, without the restarts that have had their turn."""
-        self._routes_checked_at = 0
-        """The journal's length when we last looked for faults that may have changed a route."""
-        self._boot_ids: Mapping[str, str] = {}
-        """As they were before the last moves."""
+        self._accepted_at = 0
+        """The journal's length when the last test was accepted."""
+        self._has_failed_test = False
         self._moves_ended: int | None = None
         """When the moves of the latest evacuation or return ended (mono ns); None unless they were measured."""
         self.addresses: Addresses | None = None
@@ -222,6 +226,22 @@ class Stage:
     def watched_nodes(self) -> set[str]:
         """The nodes with a production guest that ``watch`` checks."""
         return self._moves.moved.nodes
+
+    def note_verdict(self, verdict: str) -> None:
+        """Remember how a destructive test has ended. What happened during a test counts only if all have passed."""
+        if verdict == "accepted":
+            self._accepted_at = len(self._journal.lines)
+        elif verdict not in ("not applicable", "not proven"):
+            self._has_failed_test = True
+
+    @property
+    def _tests_have_passed(self) -> bool:
+        """Whether no test has failed, and each fault belongs to an accepted one."""
+        unjudged = nodes_hit(self._journal.lines[self._accepted_at :], self._site.nodes.names)
+        return not (self._has_failed_test or unjudged)
+
+    def _may_go_on(self) -> bool:
+        return not (self._has_failed_test or self.harm) and self._stop_asked() is None
 
     def require_unharmed(self, *, older_than: float = SELDOM) -> None:
         """Check each moved guest whose last response is older than so many seconds.
@@ -354,7 +374,7 @@ class Stage:
         hold_settings(self._changes, leaving)  # so that HA doesn't move the guests back
         if leaving.guests:
             with self._measured("evacuation", f"The production guests leave {node}, and work on other nodes.", leaving):
-                self._forget_changed_routes()
+                self._routes.before_departure(node, reuses=self.trials.reuses_results)
                 depart(self._moves, leaving, self._check_before_move)
 
         for stopped in self._changes.of(Stopped):
@@ -385,7 +405,13 @@ class Stage:
         software, allowed = self._observer.found_software, self._allowed.get(node, NO_ALLOWANCE)
         with one_pass(self._site.clock):
             evacuations = Evacuations(
-                self._inventory, self._site, self._staging.guests, at_once=True, found=software, allowed=allowed
+                self._inventory,
+                self._site,
+                self._staging.guests,
+                at_once=True,
+                found=software,
+                allowed=allowed,
+                preferred=self._cheap_targets(node),
             )
             if reasons := evacuations.refusals(node):
                 raise carrying(PreflightRefused(in_words(reasons, len(reasons))), *reasons)
@@ -404,6 +430,14 @@ class Stage:
         if self.downtime.allows(evacuation.shutdowns) <= 0:
             raise _downtime_spent(evacuation)
         return evacuation
+
+    def _cheap_targets(self, node: str) -> set[str]:
+        """Return the nodes whose route to this one has passed, or else the next node, which can then reuse it."""
+        tried = {other for other in self._site.nodes.names if frozenset({node, other}) in self._moves.passed_routes}
+        if tried or not self.trials.reuses_results:
+            return tried
+        turns = [evacuation.node for evacuation in self._staging.emptied if evacuation.moves]
+        return {following for emptied, following in pairwise(turns) if emptied == node}
 
     def _replaced_since_opening(self, sids: Collection[str]) -> list[str]:
         """Return the ids that belong to other guests than when the run began. Nobody has allowed to stop those."""
@@ -453,19 +487,6 @@ class Stage:
         self._evacuation = replace(self._evacuation, moves=moves)
         return self._evacuation
 
-    def _forget_changed_routes(self) -> None:
-        """Forget the routes of each node that a fault has hit. Only runs that reuse trial results keep the others."""
-        nodes = self._site.nodes.names
-        hit = nodes_hit(self._journal.lines[self._routes_checked_at :], nodes)
-        self._routes_checked_at = len(self._journal.lines)
-        self._moves.forget_routes(hit if self.trials.reuses_results else nodes)
-
-    def _forget_routes_of_rebooted(self, boot_ids: Mapping[str, str]) -> None:
-        """Forget the routes of each node that isn't known to have the same boot as before the last moves."""
-        same = {node for node, _ in boot_ids.items() & self._boot_ids.items()}
-        self._moves.forget_routes(set(self._site.nodes.names) - same)
-        self._boot_ids = boot_ids
-
     def _abandon_evacuation(self, node: str, reason: PreflightRefused) -> None:
         """Refuse to empty the node for the rest of the run, and bring its guests home.
 
@@ -490,16 +511,18 @@ class Stage:
         opening = TestOpen(step_id, title, {}, self.return_seconds, moves=True)
         with self.steps.announced(description), self.steps.recorded_as_test(opening):
             before = take_with_retries(self._observer)
-            self._forget_routes_of_rebooted(before.boot_ids)
+            self._routes.forget_rebooted(before.boot_ids)
             objectives = Objectives(self._inventory, kind)
             run_id = self._changes.dead_men.run
-            only_migrates_live = not evacuation.stops and not self._changes.of(Held)
+            only_moves = not evacuation.shutdowns and not self._changes.of(Held)
             with MeasuredMoves(self._observer, run_id, evacuation, before, objectives, self.addresses).watched():
                 yield
                 now = self._site.clock.now()
                 self._moves_ended = now.mono
-                if only_migrates_live:  # a guest that was watched for longer, as a route's first is, has had that round
-                    extra_watch = now.utc / SECOND - self._moves.last_arrival - SETTLES
+                if only_moves:  # a guest that was watched for longer, as a route's first is, has had that round
+                    since_arrival = now.utc / SECOND - self._moves.last_arrival
+                    since_last_service = (now.mono - self._moves.restarts.last_advance) / SECOND
+                    extra_watch = min(since_arrival, since_last_service) - SETTLES
                     self._moves_ended -= round(min(max(0.0, extra_watch), ROUND) * SECOND)
                 self._site.clock.sleep_until(self._moves_ended + round(ROUND * SECOND))
 
@@ -603,8 +626,9 @@ class Stage:
         if evacuation is None:
             return
         self._observer.remove_listener(self._start_overdue_guests)
-        self._forget_changed_routes()
-        self._moves.forget_routes([evacuation.node])  # whatever its tests have done to it
+        tests_passed = self._tests_have_passed
+        self._routes.before_return(evacuation.node, reuses=self.trials.reuses_results, tests_passed=tests_passed)
+        self.trials.conclude_early(counts=tests_passed)
         self.downtime.started()  # the guests that we shut down start now, which ends their downtime
         self._guests.set_shut_down(())
         obstacle = self._prepare_return(evacuation)

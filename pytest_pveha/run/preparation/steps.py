@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
+from functools import partial
+from typing import Any
 
-from pytest_pveha.errors import PvehaError
+from pytest_pveha.errors import PvehaError, Unrecorded
+from pytest_pveha.logbook.journal import Write
 from pytest_pveha.logbook.kinds import TestClose, TestOpen
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.run.ending import Ending
@@ -20,6 +23,7 @@ class Steps:
         self._observer = observer
         self._journal = journal
         self._repetitions = Counter[str]()
+        self._is_beside_a_test = False
         self.doing = ""
         """The current trial or move in words, for the progress line."""
 
@@ -43,14 +47,27 @@ class Steps:
             self.doing = previous
 
     @contextmanager
-    def recorded_as_test(self, opening: TestOpen) -> Iterator[None]:
-        """Record the block as a test of its own. An exception becomes the test's outcome, and is raised again."""
+    def beside_a_test(self) -> Iterator[None]:
+        """Leave the observations of this block to the test that is under way. Its steps get only their own lines."""
+        self._is_beside_a_test = True
+        try:
+            yield
+        finally:
+            self._is_beside_a_test = False
+
+    @contextmanager
+    def recorded_as_test(self, opening: TestOpen) -> Iterator[Write]:
+        """Record the block as a test of its own, and yield what writes a line for that test.
+
+        An exception becomes the test's outcome, and is raised again.
+        """
         error = None
-        with writing_for(self._journal, opening.id):
+        write: Write = partial(self._write_for, opening.id) if self._is_beside_a_test else self._observer.write
+        with nullcontext() if self._is_beside_a_test else writing_for(self._journal, opening.id):
             self._observer.standstills.begin(opening.id)
-            opening.write_to(self._observer.write)
+            opening.write_to(write)
             try:
-                yield
+                yield write
             except BaseException as caught:
                 error = caught
                 raise
@@ -59,4 +76,8 @@ class Steps:
                 ending = Ending.of(error)
                 closing = TestClose(ending.outcome, ending.error, ending.reason, ending.findings)
                 with suppress(PvehaError):  # a full disk ends the run
-                    closing.write_to(self._observer.write)
+                    closing.write_to(write)
+
+    def _write_for(self, step: str, kind: str, data: dict[str, Any]) -> None:
+        with suppress(Unrecorded):  # that ends the run, but the step must still remove its guests
+            self._journal.write_for(step, kind, data)

@@ -11,7 +11,7 @@ from pytest_pveha.faults.ceph import NooutSet, OsdKilled, OsdLost, OsdNooutSet
 from pytest_pveha.faults.guest import GuestKilled, GuestMoved
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge import trials
-from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.journal import Line, Write, of_kind
 from pytest_pveha.logbook.kinds import FaultInject, FaultPlan, TestOpen, Trial
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.preparation.steps import Steps
@@ -62,7 +62,7 @@ class Trials:
         self._steps = steps
         self._earlier_results = staging.tried_before
         self.planned = [trial for trial in staging.trials if not trial.needs_empty_node]
-        self._late = [trial for trial in self.planned if staging.restores_last and not trial.guards_faults]
+        self.late = [trial for trial in self.planned if staging.restores_last and not trial.guards_faults]
         """Those that still wait for the restores."""
         self.reuses_results = staging.reuses_trials
         """Whether results from one node's return may also count for the next node's evacuation."""
@@ -74,6 +74,8 @@ class Trials:
         """Trial's name → the error that ended its last attempt."""
         self._up_to_date_at = 0
         """The journal's length when all results were last known to be up to date."""
+        self._up_to_date_before_early: int | None = None
+        """The same without the trials that ran beside a test; None if none did since the last return."""
         self._unchanged_everywhere: set[str] = set()
         """The trials whose last attempt for one node also found all other nodes unchanged."""
 
@@ -88,17 +90,24 @@ class Trials:
         """Run the trials that don't wait for the restores, on the node or with None on all. Return the results."""
         results = []
         for trial in self.planned:
-            if trial not in self._late:
+            if trial not in self.late:
                 results += self._attempt(trial, node, checkpoint)
         self.mark_up_to_date()
         return results
 
     def run_late(self, checkpoint: Checkpoint) -> bool:
         """Run the trials that have waited for the restores. Return whether there were any."""
-        late, self._late = self._late, []
+        late, self.late = self.late, []
         for trial in late:
             self._attempt(trial, None, checkpoint)
         return bool(late)
+
+    def run_late_early(self) -> None:
+        """Run the trials that wait for the restores now. One that can't tell gets its usual turn too."""
+        for trial in list(self.late):
+            results = self._attempt(trial, None, checkpoint=lambda: None)
+            if all(result.outcome != Trial.UNKNOWN for result in results):
+                self.late.remove(trial)
 
     def run_on_empty_node(
         self, trial: PlannedTrial, node: str, checkpoint: Checkpoint, carry_alone: CarryAlone
@@ -155,6 +164,17 @@ class Trials:
                 return
         self.mark_up_to_date()
 
+    def repeat_early(self, node: str) -> None:
+        """Do ``repeat_before_return`` beside the node's last test, whose verdict isn't known yet."""
+        self._up_to_date_before_early = self._up_to_date_at
+        self.repeat_before_return(node)
+
+    def conclude_early(self, *, counts: bool) -> None:
+        """Make the trials of ``repeat_early`` due again, unless they count: the node may have failed after them."""
+        if self._up_to_date_before_early is not None and not counts:
+            self._up_to_date_at = self._up_to_date_before_early
+        self._up_to_date_before_early = None
+
     def _has_passed(self, trial: PlannedTrial) -> bool:
         return any(result.what == trial.name and result.outcome == Trial.PASSED for result in self.results())
 
@@ -175,15 +195,15 @@ class Trials:
         description = f"{trial.name} trial on {node or 'all nodes'}"
 
         results = []
-        with self._steps.announced(description), self._steps.recorded_as_test(opening):
+        with self._steps.announced(description), self._steps.recorded_as_test(opening) as write:
             try:
                 for result in self._execute(trial, trial_run, node):
                     results.append(result)
-                    self._record(trial, result)
+                    self._record(trial, result, write)
             except TROUBLES as error:
                 unknown = Trial(trial.name, trials.BROKE_OFF, node or "", Trial.UNKNOWN, (), detail=told(error))
                 results.append(unknown)
-                self._record(trial, unknown)
+                self._record(trial, unknown, write)
                 if not isinstance(error, PreflightRefused):
                     self._aborted[trial.name] = error
                     self._observer.tolerate(f"the {trial.name} trial broke off", error)
@@ -191,14 +211,14 @@ class Trials:
             trial_run.clear()
         return results
 
-    def _record(self, trial: PlannedTrial, result: Trial) -> None:
+    def _record(self, trial: PlannedTrial, result: Trial, write: Write) -> None:
         """Write the result to the journal, and keep the findings that stop the run. An update relies on its trials."""
         for finding in self._inventory.levels.of(trials.findings([result])):
             if finding.counts and (trial.guards_faults or (self._inventory.updating and trial in self.planned)):
                 self.failures.append(finding)
         if self.failures and not self.first_failure:
             self.first_failure = f"the {trial.name} trial failed on {result.node} ({result.subject})"
-        result.write_to(self._observer.write)
+        result.write_to(write)
 
     def _execute(self, trial: PlannedTrial, trial_run: TrialRun, node: str | None) -> Iterable[Trial]:
         """Run the trial for the node. If the next evacuation may reuse the results, check the other nodes too."""

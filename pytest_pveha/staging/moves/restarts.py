@@ -57,6 +57,8 @@ class Restarts:
         self._stopped: set[str] = set()
         """The guests that we stop, until they run again."""
         self._boots: dict[str, _Boot] = {}
+        self.last_advance = 0
+        """When the latest service came back, of all the boots that are over (mono ns)."""
 
     def before_stop(self, places: Mapping[str, str]) -> None:
         """Record what these guests offer on these nodes. Of one that runs none of our programs, only probes will tell.
@@ -175,6 +177,7 @@ class Restarts:
     def _conclude(self, sid: str) -> None:
         """Record the guest's boot, and name what it has lost. If it can't be asked, its offer stays open."""
         watch = self._boots.pop(sid).watch
+        self.last_advance = max(self.last_advance, watch.at)
         watch.record(sid, of_copy=False, afterwards=self._afterwards)
         if watch.services and watch.services.missing:
             settle(self._observer, sid, SERVICES_LOST(sid, missing=watch.services.missing), watch.services)

@@ -72,6 +72,7 @@ class TrialRun:
     def reserve(self, guests: Sequence[OwnGuest]) -> None:
         """Record guests that are about to be made. Their volumes aren't recorded, because a migration renames them."""
         self._guests |= {guest.sid: guest for guest in guests}
+        self.observer.trial_vmids.update(guest.number for guest in guests)
         self._changes.open(*map(Created, guests))
         creation.announce(self.observer, guests)
 

@@ -67,7 +67,7 @@ class Night:
         inventory = load(Path("unit.yml"), json.dumps(INVENTORY | (blocks or {})).encode())
         self.inventory = inventory = replace(inventory, own=tuple(one.entry("gold") for one in own))
         planned = Evacuations(inventory, self.site, own, allowed=None if announces else Allowance()).of(HOME)
-        journal = SimpleNamespace(test=None, lines=self.lines)
+        journal = SimpleNamespace(test=None, lines=self.lines, write_for=lambda _, *line: self._write(*line))
         staging = Staging(own, emptied=(planned,))
         self.stage = Stage(inventory, staging, self.changes, journal, lambda: self.stop, lambda *_: None)
         self.stage._measured = lambda *_: nullcontext()

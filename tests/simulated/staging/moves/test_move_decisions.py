@@ -63,8 +63,18 @@ def test_a_node_is_emptied_onto_as_few_others_as_carry_it_easily(
     """Each node has 64 GiB and 8 processors."""
     site = Moving(tmp_path, *(guest(vmid, memory_bytes=gib * GIB) for vmid in range(110, 114)))
     loads = {name: replace(load, busy=busy) for name, load in site.site.cluster.loads().items()}
+    rows = {sid: replace(row, busy=busy / 4) for sid, row in site.site.cluster.guests().items()}
     monkeypatch.setattr(Cluster, "loads", lambda *_: loads)
+    monkeypatch.setattr(Cluster, "guests", lambda *_: rows)
     assert set(moves(site).values()) == targets
+
+
+@pytest.mark.parametrize(("gib", "target"), [(8, "pve3"), (11, "pve2")], ids=["it suffices", "it needs a second"])
+def test_a_preferred_target_wins_unless_that_takes_more_targets(tmp_path: Path, gib: int, target: str) -> None:
+    """pve2 has more free memory than pve3."""
+    leaving = [guest(vmid, memory_bytes=gib * GIB) for vmid in range(110, 114)]
+    site = Moving(tmp_path, *leaving, guest(120, node="pve3", memory_bytes=8 * GIB))
+    assert set(site.evacuations(preferred={"pve3"}).of("pve1").moves.values()) == {target}
 
 
 def test_only_a_guest_that_cannot_follow_the_others_goes_to_a_further_node(tmp_path: Path) -> None:
