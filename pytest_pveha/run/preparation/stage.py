@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Set
+from collections.abc import Callable, Collection, Iterator, Mapping, Set
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -30,7 +30,6 @@ from pytest_pveha.run.preparation.late_harm import LateHarm
 from pytest_pveha.run.preparation.servicing import Servicing
 from pytest_pveha.run.preparation.steps import Steps
 from pytest_pveha.run.preparation.trials import Trials, nodes_hit
-from pytest_pveha.run.preparation.tried_routes import TriedRoutes
 from pytest_pveha.run.run_journal import RunJournal, writing_for
 from pytest_pveha.scenario.measured_moves import MeasuredMoves
 from pytest_pveha.scenario.objectives import Objectives
@@ -101,7 +100,6 @@ class Stage:
         self._guests = StageGuests(inventory, staging, changes, self.steps)
         self.trials = Trials(inventory, staging, changes, journal, self.steps)
         self.early_trials = EarlyTrials(self.trials, self.steps, changes, self._may_go_on)
-        self._routes = TriedRoutes(self._moves, journal)
         self.servicing = Servicing(changes, journal, self._guests, self.require_unharmed, on_change)
 
         self._creation_begun = False
@@ -114,6 +112,10 @@ class Stage:
         """Guest and its identity → how often it has turned up on an emptied node."""
         self._allowed = {planned.node: Allowance.of(planned) for planned in staging.emptied}
         """Node → the stops that the plan has announced for it, without the restarts that have had their turn."""
+        self._routes_checked_at = 0
+        """The journal's length when we last looked for faults that may have changed a route."""
+        self._boot_ids: Mapping[str, str] = {}
+        """As they were before the last moves."""
         self._accepted_at = 0
         """The journal's length when the last test was accepted."""
         self._has_failed_test = False
@@ -228,7 +230,7 @@ class Stage:
         return self._moves.moved.nodes
 
     def note_verdict(self, verdict: str) -> None:
-        """Remember how a destructive test has ended. What happened during a test counts only if all have passed."""
+        """Remember how a destructive test has ended. A trial beside a test counts only if all have passed."""
         if verdict == "accepted":
             self._accepted_at = len(self._journal.lines)
         elif verdict not in ("not applicable", "not proven"):
@@ -374,7 +376,7 @@ class Stage:
         hold_settings(self._changes, leaving)  # so that HA doesn't move the guests back
         if leaving.guests:
             with self._measured("evacuation", f"The production guests leave {node}, and work on other nodes.", leaving):
-                self._routes.before_departure(node, reuses=self.trials.reuses_results)
+                self._forget_changed_routes()
                 depart(self._moves, leaving, self._check_before_move)
 
         for stopped in self._changes.of(Stopped):
@@ -487,6 +489,19 @@ class Stage:
         self._evacuation = replace(self._evacuation, moves=moves)
         return self._evacuation
 
+    def _forget_changed_routes(self) -> None:
+        """Forget the routes of each node that a fault has hit. Only runs that reuse trial results keep the others."""
+        nodes = self._site.nodes.names
+        hit = nodes_hit(self._journal.lines[self._routes_checked_at :], nodes)
+        self._routes_checked_at = len(self._journal.lines)
+        self._moves.forget_routes(hit if self.trials.reuses_results else nodes)
+
+    def _forget_routes_of_rebooted(self, boot_ids: Mapping[str, str]) -> None:
+        """Forget the routes of each node that isn't known to have the same boot as before the last moves."""
+        same = {node for node, _ in boot_ids.items() & self._boot_ids.items()}
+        self._moves.forget_routes(set(self._site.nodes.names) - same)
+        self._boot_ids = boot_ids
+
     def _abandon_evacuation(self, node: str, reason: PreflightRefused) -> None:
         """Refuse to empty the node for the rest of the run, and bring its guests home.
 
@@ -511,7 +526,7 @@ class Stage:
         opening = TestOpen(step_id, title, {}, self.return_seconds, moves=True)
         with self.steps.announced(description), self.steps.recorded_as_test(opening):
             before = take_with_retries(self._observer)
-            self._routes.forget_rebooted(before.boot_ids)
+            self._forget_routes_of_rebooted(before.boot_ids)
             objectives = Objectives(self._inventory, kind)
             run_id = self._changes.dead_men.run
             only_moves = not evacuation.shutdowns and not self._changes.of(Held)
@@ -626,9 +641,9 @@ class Stage:
         if evacuation is None:
             return
         self._observer.remove_listener(self._start_overdue_guests)
-        tests_passed = self._tests_have_passed
-        self._routes.before_return(evacuation.node, reuses=self.trials.reuses_results, tests_passed=tests_passed)
-        self.trials.conclude_early(counts=tests_passed)
+        self._forget_changed_routes()
+        self._moves.forget_routes([evacuation.node])  # whatever its tests have done to it
+        self.trials.conclude_early(counts=self._tests_have_passed)
         self.downtime.started()  # the guests that we shut down start now, which ends their downtime
         self._guests.set_shut_down(())
         obstacle = self._prepare_return(evacuation)

@@ -40,9 +40,6 @@ def run(world: Core, guest: Guest, words: Sequence[str]) -> tuple[int, str, str]
             return (1, "", f"dd: {error}\n") if error else (0, "", "")
         case ["cat", "/proc/sys/kernel/random/boot_id"]:
             return 0, f"{max(process.booted_at for process in guest.processes.values()):032x}\n", ""
-        case ["cat", "/proc/uptime"]:
-            seconds = (world.timeline.now - max(process.booted_at for process in guest.processes.values())) / 1e9
-            return 0, f"{seconds:.2f} {seconds:.2f}\n", ""
         case ["sha256sum", path]:
             return 0, f"{_checksum(guest, path)}  {path}\n", ""
         case ["certutil", "-hashfile", path, "SHA256"]:

@@ -53,10 +53,6 @@ def trials_beside(outcome):
     return beside
 
 
-def migrations(outcome):
-    return [event["vmid"] for event in outcome.truth if event["kind"] == "guest_migrated"]
-
-
 def test_the_waits_of_a_healthy_site_hold_its_trials():
     outcome = acceptance()
     assert outcome.exit_code == 0, outcome.output
@@ -69,7 +65,8 @@ def test_the_waits_of_a_healthy_site_hold_its_trials():
         "test_minority_stops_before_majority_starts[other-1]",
     ]
     held = [line for line in outcome.journal if line.data.get("type") == "Held" and line.data["state"] == "open"]
-    assert [line.test.partition("[")[0] for line in held] == ["evacuation", "evacuation"], "two routes suffice"
+    trips = [line.test.partition("[")[0] for line in held]
+    assert trips == ["evacuation", "return", "return", "evacuation", "return"], "the second node reuses the route"
 
     lines = [line for line in outcome.journal if line.test == FIRST_CUT]
     back = next(line for line in lines if line.kind == "seen" and line.data["old"] == "offline")

@@ -1,7 +1,5 @@
 """An acceptance doesn't repeat before a move what a trial or a test guest has shown since the last change."""
 
-from functools import partial
-
 import pytest
 
 from pytest_pveha.logbook.kinds import AboutFault, FaultClose, FaultInject, FaultPlan, Trial
@@ -56,7 +54,7 @@ def the_target_fails(night):
 
 
 def the_target_reboots_by_itself(night):
-    night.stage._routes.forget_rebooted(BOOTS | {"pve3": "second"})
+    night.stage._forget_routes_of_rebooted(BOOTS | {"pve3": "second"})
 
 
 def both_ends_are_updated(night):
@@ -70,7 +68,7 @@ def both_ends_are_updated(night):
 def test_a_route_is_tried_again_only_after_a_change_of_one_end(change, tours):
     night = Night(guest(201))
     night.stage.trials.reuses_results = True
-    night.stage._routes.forget_rebooted(BOOTS)
+    night.stage._forget_routes_of_rebooted(BOOTS)
     assert not night.stage._moves.try_routes(HOME, ["pve3"]).has_occurred
     change(night)
     before = len(night.truth)
@@ -87,65 +85,23 @@ def emptied_acceptance():
 
 
 def fault_at_home(night):
-    now = night.site.clock.now().mono
     FaultPlan("cut-1", "PowerCut", about=AboutFault(of=[HOME], down=[HOME])).write_to(night.observer.write)
-    FaultInject("cut-1", now, now).write_to(night.observer.write)
+    FaultInject("cut-1", 0, 0).write_to(night.observer.write)
     FaultClose("cut-1", "healed").write_to(night.observer.write)
-    night.gate.play(10)
 
 
-def fails_back(night, then=30):
-    """Migrate the test guest away, wait until its HA rule has brought it home, and then for so many seconds."""
-    night.world.requests.migrate(TEST_GUEST, "pve1", "root@pam")
-    for node in ("pve1", HOME):
-        while night.where(TEST_GUEST) != node:
-            night.gate.play(1)
-    night.gate.play(then)
-
-
-def boots_at_home(night):
-    night.sim.kill_guest(night.world.guests[TEST_GUEST])
-    night.gate.play(90)
-
-
-def fails_back_before_a_second_fault(night):
-    fails_back(night)
-    fault_at_home(night)
-
-
-def fails_back_to(point, change):
-    def play(night):
-        night.sim.replace(point, lambda old, node: change(old) if node.name == HOME else old)
-        fails_back(night)
-
-    return play
-
-
-@pytest.mark.parametrize(
-    ("since_the_fault", "verdicts", "tours"),
-    [
-        pytest.param(fails_back, ["accepted", "not applicable"], 0, id="it has failed back"),
-        pytest.param(lambda night: None, ["accepted"], 1, id="it has stayed"),
-        pytest.param(boots_at_home, ["accepted"], 1, id="it has booted there"),
-        pytest.param(partial(fails_back, then=0), ["accepted"], 1, id="it has only just arrived"),
-        pytest.param(fails_back_before_a_second_fault, ["accepted"], 1, id="a fault has followed"),
-        pytest.param(fails_back_to("running_kernel", lambda old: "7.1.2-1-pve"), ["accepted"], 1, id="a new kernel"),
-        pytest.param(fails_back_to("processor_flags", lambda old: "fpu"), ["accepted"], 1, id="fewer CPU features"),
-        pytest.param(fails_back, ["accepted", "rejected"], 1, id="a test was rejected"),
-        pytest.param(fails_back, ["inconclusive", "accepted"], 1, id="an earlier test was inconclusive"),
-        pytest.param(fails_back, [], 1, id="the test has no verdict"),
-    ],
-)
-def test_a_test_guests_failback_stands_for_its_trip_before_the_return(since_the_fault, verdicts, tours):
+def test_a_failback_from_another_node_does_not_stand_for_the_way_home():
     night = emptied_acceptance()
+    target = night.where(201)
+    (other,) = {"pve1", "pve3"} - {target}
     fault_at_home(night)
-    since_the_fault(night)
-    for verdict in verdicts:
-        night.stage.note_verdict(verdict)
+    night.world.requests.migrate(TEST_GUEST, other, "root@pam")
+    night.gate.play(120)  # its HA rule brings it home
+    night.stage.note_verdict("accepted")
     before = len(night.truth)
     night.stage.empty(None)
-    migrated = [event["vmid"] for event in night.truth[before:] if event["kind"] == "guest_migrated"]
-    assert migrated == [TEST_GUEST, TEST_GUEST] * tours + [201]
+    migrated = [(event["vmid"], event["node"]) for event in night.truth[before:] if event["kind"] == "guest_migrated"]
+    assert migrated == [(TEST_GUEST, target), (TEST_GUEST, HOME), (201, HOME)]
 
 
 def ending_test(night):
