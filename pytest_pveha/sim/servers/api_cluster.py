@@ -78,13 +78,13 @@ def _guest_resource(call: Call, guest: Guest) -> dict[str, Any]:
     """Return its row, with its pool only if the token may see that (pve-manager 9.2, API2/Cluster.pm, resources)."""
     facts, spec = call.facts, guest.spec
     running, uptime = facts.guest_shown(guest)
-    kind = "qemu" if spec.kind == "vm" else "lxc"
+    kind = "qemu" if guest.kind == "vm" else "lxc"
     entry = {
         "cpu": 0.05 if running else 0,
         "disk": 0,
         "diskread": 0,
         "diskwrite": 0,
-        "id": f"{kind}/{spec.vmid}",
+        "id": f"{kind}/{guest.vmid}",
         "maxcpu": 1,
         "maxdisk": 0,
         "maxmem": spec.memory_bytes,
@@ -92,18 +92,18 @@ def _guest_resource(call: Call, guest: Guest) -> dict[str, Any]:
         "name": guest.name,
         "netin": 0,
         "netout": 0,
-        "node": facts.view.config_nodes[spec.vmid],
+        "node": facts.view.config_nodes[guest.vmid],
         "status": "running" if running else "stopped",
         "template": int(spec.template),
         "type": kind,
         "uptime": int(uptime),
-        "vmid": spec.vmid,
+        "vmid": guest.vmid,
     }
     if running and guest.paused:
         entry["status"] = "paused"
     if guest.lock:
         entry["lock"] = guest.lock
-    if (shown := facts.service_shown(spec.sid)) is not None:
+    if (shown := facts.service_shown(guest.sid)) is not None:
         entry["hastate"] = shown
     if tags := spec.tags if guest.config is None else guest.config.get("tags"):
         entry["tags"] = tags

@@ -60,11 +60,11 @@ def remove(observer: Observer, guests: Sequence[OwnGuest], run_id: str) -> list[
     gone = Condition("the test guests are removed", removal.advance, progress=removal.marks)
     try:
         try:
-            wait_until(gone, patience(guests), observer)
+            wait_until(gone, patience(guests), observer, every=2.0)
         except NotMet:
             if not removal.end_stuck_tasks():
                 raise
-            wait_until(gone, patience(guests), observer)
+            wait_until(gone, patience(guests), observer, every=2.0)
         with no_pass():  # we try twice, and only the second error counts
             with observer.tolerating("we clean up after the test guests again", SiteError):
                 return removal.finish()

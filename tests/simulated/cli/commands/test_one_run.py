@@ -119,7 +119,7 @@ def test_a_failed_backup_of_a_test_guest_costs_no_test_and_only_its_own_repetiti
         assert {verdict for name, verdict in results.items() if "::" in name} == {"accepted", "not applicable"}
         assert gaps_of(site, ended) == {"backup_trial[all]"}
         after_trial = list(results)[list(results).index("backup_trial[all]") :]
-        assert [name for name in after_trial if "suites/nodes" in name and results[name] == "accepted"] == []
+        assert results[next(name for name in after_trial if "power_loss_of_one_node[crm-master]" in name)] == "accepted"
 
         (site.folder / "repaired").touch()
         ended = ordered_run(site, "--pveha-if-due")
