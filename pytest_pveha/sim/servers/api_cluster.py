@@ -105,7 +105,8 @@ def _guest_resource(call: Call, guest: Guest) -> dict[str, Any]:
         entry["lock"] = guest.lock
     if (shown := facts.service_shown(guest.sid)) is not None:
         entry["hastate"] = shown
-    if tags := spec.tags if guest.config is None else guest.config.get("tags"):
+    tags = spec.tags if guest.config is None else guest.config.get("tags")
+    if tags:
         entry["tags"] = tags
     if spec.pool and call.may("Pool.Audit", f"/pool/{spec.pool}"):
         entry["pool"] = spec.pool

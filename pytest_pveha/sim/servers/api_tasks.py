@@ -89,7 +89,7 @@ def _process(task: PveTask) -> dict[str, int]:
 
 
 def _fits(task: PveTask, params: Mapping[str, str]) -> bool:
-    """Return whether the task passes the filters of its guest, type and time."""
+    """Return whether the task has the guest, the type and the time that the request asks for."""
     return (
         params.get("vmid") in (None, task.id)
         and params.get("typefilter") in (None, task.type)
