@@ -4,4 +4,4 @@ contributing/architecture.md shows the packages as layers, and each one's docstr
 also import ``terms`` and the small modules here, such as ``clock`` and ``errors``.
 """
 
-__version__ = "0.8.0"
+__version__ = "0.9.0"

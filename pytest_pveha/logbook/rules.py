@@ -8,7 +8,7 @@ from typing import Final
 
 from pytest_pveha.errors import EvidenceError
 
-RULES: Final = 12
+RULES: Final = 13
 """The version of the rules by which this version of pytest-pveha turns a journal into verdict.json.
 
 Raise it by one when a change gives another verdict.json, if only in one digit, for a journal that a released version
