@@ -25,7 +25,7 @@ RECONNECTS: Final = 5_000_000_000
 _API_DAEMONS: Final = ("pveproxy", "pvedaemon")
 """A question to a guest's agent passes through these daemons of the guest's node."""
 
-_NO_NETWORK: Final = "the test machine reached nothing"
+NO_NETWORK: Final = "the test machine reached nothing"
 _NODE_CUT_OFF: Final = "we couldn't ask its node"
 
 
@@ -64,7 +64,7 @@ class BlindSpots:
         for probe, recorded in self.runs.items():
             subject, streaks = recorded[0].subject, list(recorded)
             if not subject.startswith("node:"):
-                streaks = _unknown_during(streaks, offline, _NO_NETWORK)
+                streaks = _unknown_during(streaks, offline, NO_NETWORK)
             if self._kind(probe) in THROUGH_ITS_NODE:
                 streaks = _unknown_during(streaks, self._times_on_unreachable_node(subject), _NODE_CUT_OFF)
             corrected[probe] = streaks

@@ -307,6 +307,8 @@ class Wait:
             return Met(answer.saw, earliest, latest)
         if answer.verdict == "no":
             self._last_seen_false = asked_at
+        if answer.final and answer.verdict == "cant_tell":
+            raise _timeout_error(condition, round((now - self.begin) / SECOND), answer)
         _raise_if_hopeless(condition, within, answer)
 
         if self._work.has_advanced(now, last_chance=now >= self.deadline):

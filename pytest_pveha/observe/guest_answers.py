@@ -27,6 +27,9 @@ class SlowAnswers(Probes, Protocol):
     def trouble(self, subject: str, /) -> str:
         """What was seen instead of an answer; empty if it was only silence."""
 
+    def failing_since(self, subject: str, /) -> int | None:
+        """Since when (mono ns) a probe of the subject fails on this machine; None if none does."""
+
 
 class GuestAnswers:
     """The answers to a test's probes, for conditions. Between tests no guest is probed."""
@@ -64,6 +67,10 @@ class GuestAnswers:
     def trouble(self, guest: Guest) -> str:
         """What the slow probes saw instead of an answer; empty if it was only silence."""
         return self._slow.trouble(guest.sid) if self._slow is not None else ""
+
+    def failing_since(self, guest: Guest) -> int | None:
+        """Since when (mono ns) a slow probe of the guest fails on this machine; None if none does."""
+        return self._slow.failing_since(guest.sid) if self._slow is not None else None
 
     def _of(self, guest: Guest) -> list[Probes]:
         slowly = guest.asked_slowly and guest.sid not in self.by_port_alone

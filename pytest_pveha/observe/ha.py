@@ -9,7 +9,7 @@ from dataclasses import replace
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import UnknownCertificate
 from pytest_pveha.handles.cluster.cluster import Manager
-from pytest_pveha.handles.guests.guest import Guests, Nodes
+from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe import limits, progress
@@ -433,6 +433,14 @@ def _stopped_by_others(observer: Observer, sid: str) -> bool:
 LASTING = 10.0
 """Seconds without a bad answer after which a guest has recovered."""
 
+PROBE_PATIENCE = 60.0
+"""Seconds for which a probe may fail on the test machine before a wait for its guest ends with "can't tell"."""
+
+
+def _has_broken_probe(observer: Observer, guest: Guest) -> bool:
+    since = observer.guest_answers.failing_since(guest)
+    return since is not None and observer.site.clock.now().mono - since >= PROBE_PATIENCE * SECOND
+
 
 @expectation(
     GUESTS_RESPOND,
@@ -474,7 +482,9 @@ def answering(guests: Guests) -> Condition:
         if just_back:
             return no(f"{', '.join(just_back)} responds for less than {LASTING:g} s")
         if not_probed:
-            return cant_tell(f"{', '.join(not_probed)} could not be asked{probe_errors}")
+            # no fault should go on only because a probe is broken
+            is_hopeless = all(_has_broken_probe(observer, guest) for guest in awaited if guest.sid in not_probed)
+            return Answer("cant_tell", f"{', '.join(not_probed)} could not be asked{probe_errors}", final=is_hopeless)
         return yes(counted(len(awaited), "guest responds", "guests respond"))
 
     name = counted(len(guests), "guest responds again", "guests respond again")

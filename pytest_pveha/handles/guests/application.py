@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import subprocess
 import threading
 from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass, field
@@ -10,7 +11,8 @@ from pathlib import Path
 
 from pytest_pveha.clock import READ, Clock, Deadline
 from pytest_pveha.errors import ProtocolError, SiteError, TimedOut, Unreachable
-from pytest_pveha.handles.network.port_probe import OURS
+from pytest_pveha.handles.guests.client_failures import why_not_asked
+from pytest_pveha.handles.network.port_probe import OURS, why_unable_to_ask
 from pytest_pveha.handles.wire.name_lookup import known
 from pytest_pveha.handles.wire.ping import pinged
 from pytest_pveha.handles.wire.tcp import reason
@@ -77,9 +79,6 @@ class Page:
 
 _IPV4 = re.compile(r"(?<![\w.])\d{1,3}(?:\.\d{1,3}){3}(?![\w.])")
 
-NOT_RUN = (126, 127)
-"""The exit statuses of a shell, ``env`` or ``timeout`` that can't start a program (POSIX)."""
-
 
 @dataclass(frozen=True, slots=True)
 class Client:
@@ -114,25 +113,25 @@ class Client:
         program = Path(self.words[0]).name
         # if the guest has got new addresses (``moved``: old → new), use those
         arguments = [_IPV4.sub(lambda found: self.moved.get(found[0], found[0]), word) for word in self.words[1:]]
+        words = [self.words[0], *arguments]
         with self._next:  # the second lock keeps a caller who repeats without a pause from starving another
             self._running.acquire()
         try:
             deadline = clock.deadline(self.timeout)
-            ended = run_command([self.words[0], *arguments], deadline, folder=self.folder, children="kill")
-        except OSError as error:
+            ended = run_command(words, deadline, folder=self.folder, children="kill")
+        except (OSError, subprocess.SubprocessError) as error:
             raise SiteError(f"{program} can't be run on this machine ({reason(error)})") from None
         finally:
             self._running.release()
+        has_text = self.contains.encode() in ended.output + ended.errors
+        # a status that the inventory expects is no good answer either, if the program hasn't asked
+        if (ended.status != 0 or not has_text) and (why := why_not_asked(words, ended)):
+            raise SiteError(why)
         if ended.status is None:
             return f"{program} didn't end within {self.timeout:g} s"
-        if ended.status < 0:
-            raise SiteError(f"{program} was ended by signal {-ended.status} on this machine")
-        if ended.status in NOT_RUN:
-            raise SiteError(f"{program} ended with status {ended.status}: a program that it needs can't be run")
         if ended.status not in self.expect:
             return f"{program} ended with status {ended.status}"
-        said = ended.output + ended.errors
-        return "" if self.contains.encode() in said else f"the output of {program} lacks the expected text"
+        return "" if has_text else f"the output of {program} lacks the expected text"
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,9 +144,12 @@ class Host:
 
     def echoes(self, clock: Clock, deadline: Deadline | None = None) -> bool:
         """Return whether it answered a ping now; SiteError if this machine can't send one."""
+        address = self.moved.get(self.address, self.address)
         try:
-            return pinged(self.moved.get(self.address, self.address), clock, deadline or clock.deadline(READ))
+            return pinged(address, clock, deadline or clock.deadline(READ))
         except TimedOut:
+            if why := why_unable_to_ask(address):  # ping may have waited for a name server
+                raise SiteError(f"ping failed on this machine ({why})") from None
             return False
         except ProtocolError as error:
             raise SiteError(str(error)) from None

@@ -6,11 +6,21 @@ import errno
 import socket
 
 from pytest_pveha.clock import Clock
-from pytest_pveha.handles.wire.name_lookup import LOOKUP_TIMEOUT, Way, known, ways
+from pytest_pveha.handles.wire.name_lookup import LOOKUP_TIMEOUT, Way, known, present_ways, ways
 from pytest_pveha.handles.wire.transport import transport_of
 
-OURS = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENETUNREACH, errno.EADDRNOTAVAIL, errno.EACCES})
+OURS = frozenset(
+    {
+        *(errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EAFNOSUPPORT),  # no socket
+        *(errno.ENETUNREACH, errno.ENETDOWN, errno.EADDRNOTAVAIL),  # no route or address
+        *(errno.EACCES, errno.EPERM),  # a local firewall
+    }
+)
 """Errors of this machine, not of the other. They make an answer "unknown", never "bad"."""
+
+_RESOLVER_PATIENCE = 1.0
+"""Real seconds within which a working name server answers."""
+_DISCARD_PORT = 9
 
 
 def knock(clock: Clock, host: str, port: int) -> tuple[socket.socket, int] | None:
@@ -44,3 +54,20 @@ def learn(host: str, port: int, patience: float = LOOKUP_TIMEOUT) -> str:
     except OSError as error:
         return error.strerror or str(error)
     return ""
+
+
+def why_unable_to_ask(host: str) -> str | None:
+    """Return why no program on this machine could ask the host now: its name, a socket or a route. Sends it nothing."""
+    addresses = present_ways(host, _DISCARD_PORT, _RESOLVER_PATIENCE)
+    if not addresses:
+        return "the host's name isn't resolved"
+    why = None
+    for family, target in addresses:
+        try:
+            with socket.socket(family, socket.SOCK_DGRAM) as sock:
+                sock.connect(target)  # for UDP, this only looks for a route
+        except OSError as error:
+            why = error.strerror or str(error)
+        else:
+            return None
+    return why

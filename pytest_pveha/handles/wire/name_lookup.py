@@ -46,7 +46,7 @@ class _LookUp:
             self.error = error
         with _LOCK:
             if places:
-                _FOUND[self._host] = places
+                _FOUND.setdefault(self._host, places)
             _UNDER_WAY.pop(self._host, None)
             self._ended = True
             waiting = list(self._waiting)
@@ -92,6 +92,22 @@ def ways(
         if not addresses:
             raise TimeoutError(errno.ETIMEDOUT, f"no name server said in time where {host} is")
     return _with_port(port, addresses)
+
+
+def present_ways(host: str, port: int, patience: float) -> list[Way]:
+    """Return the addresses that another program would get now, within that many real seconds; otherwise nothing."""
+    if addresses := _numeric(host):
+        return _with_port(port, addresses)
+    with _LOCK:
+        if host not in _UNDER_WAY:
+            _UNDER_WAY[host] = _LookUp(host)
+        lookup = _UNDER_WAY[host]
+    ended = threading.Event()
+    lookup.tell(ended)
+    if not ended.wait(patience) or lookup.error is not None:
+        return []
+    with _LOCK:
+        return _with_port(port, _FOUND.get(host, []))
 
 
 def _begin(host: str) -> tuple[list[Way], _LookUp | None]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 
 from pytest_pveha.clock import Clock, Deadline
@@ -10,6 +11,9 @@ from pytest_pveha.site_commands import without_secrets
 
 _ANSWERED, _SILENT = 0, 1
 """ping(8): status 1 if no reply came, 2 on any other error."""
+
+_NOT_SENT = re.compile(r"ping: (?:sendmsg|sendto|permission denied|bad address)")
+"""The errors after which the status is 1 all the same: one of iputils, and those of BusyBox."""
 
 
 def pinged(host: str, clock: Clock, deadline: Deadline) -> bool:
@@ -33,6 +37,6 @@ def pinged(host: str, clock: Clock, deadline: Deadline) -> bool:
         raise ProtocolError(f"ping cannot be run on this machine ({error.strerror}): install iputils-ping") from None
     with process, clock.guard(deadline, process.kill):
         _, said = process.communicate()
-        if process.returncode not in (_ANSWERED, _SILENT):
+        if process.returncode not in (_ANSWERED, _SILENT) or _NOT_SENT.search(said):
             raise ProtocolError(f"ping cannot ask {host}: {' '.join(said.split()) or process.returncode}")
     return process.returncode == _ANSWERED

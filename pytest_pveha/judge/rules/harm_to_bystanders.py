@@ -12,11 +12,12 @@ from typing import Final
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import scene
+from pytest_pveha.judge.blind_spots import NO_NETWORK, THROUGH_ITS_NODE
 from pytest_pveha.judge.claims import UNMEASURED
 from pytest_pveha.judge.intervals import Span, touches
 from pytest_pveha.judge.measures.slowness import FEW, judge_answer_slowdown
 from pytest_pveha.judge.measures.writes import judge_write_slowdown, judge_write_stall, lives_of
-from pytest_pveha.judge.outages import always_responded, timing_probes
+from pytest_pveha.judge.outages import always_responded, asked_by, timing_probes
 from pytest_pveha.judge.records import SECOND, TestFacts
 from pytest_pveha.judge.rules.rule import NoSubject, rule
 from pytest_pveha.judge.rules.unsteady_vms import unsteady
@@ -42,6 +43,12 @@ BRIEF_OUTAGE: Final = define(
     "{subject} didn't respond for a moment, although no fault was aimed at it",
     "If that recurs in this test, find out what the guest needs from the part that failed",
     "warning",
+)
+UNOBSERVED: Final = define(
+    "bystander-unobserved",
+    "we can't tell whether {subject} kept responding, because its probe couldn't ask for {seconds:duration}",
+    "Repair that on the test machine, and repeat the test",
+    "unknown",
 )
 STALLED: Final = define(
     "bystander-stalled",
@@ -104,6 +111,7 @@ def _harm_to(test: TestFacts, sid: str, home: str, hung: set[str]) -> Iterator[F
     if has_written and sid not in hung:  # a node that is cut off from the others still has its disks
         yield _stalled(test, sid)
     if must_respond:
+        yield _unobserved(test, sid)
         yield _responds_slower(test, sid)
     if has_written and must_respond:
         yield _writes_slower(test, sid)
@@ -147,6 +155,22 @@ def _outage(test: TestFacts, sid: str) -> Finding | None:
             return OUTAGE(sid, saw)
         warning = warning or BRIEF_OUTAGE(sid, saw)
     return warning
+
+
+def _unobserved(test: TestFacts, sid: str) -> Finding | None:
+    """Return a doubt if a probe failed on the test machine for so long that an outage would have failed the test.
+
+    The loss of the test machine's whole network has its own finding.
+    """
+    first_fault = scene.begin_of_faults(test) or 0
+    for probe, streaks in test.probes(sid).items():
+        if asked_by(test, probe) in THROUGH_ITS_NODE:
+            continue
+        unasked = [streak for streak in streaks if streak.answer == "unknown" and streak.saw != NO_NETWORK]
+        length = sum(max(0, streak.last_end - max(streak.first, first_fault)) for streak in unasked)
+        if length >= BRIEF:
+            return UNOBSERVED(sid, unasked[-1].saw, seconds=length // SECOND)
+    return None
 
 
 def _was_brief(test: TestFacts, probe: str, spans: list[Span], reboots: int) -> bool:

@@ -67,6 +67,8 @@ class SlowProbes:
         """The names of the probes whose last answer was ``bad``."""
         self._saw: dict[str, str] = {}
         """Probe's name → what was seen at its last answer."""
+        self._failing: dict[str, int] = {}
+        """Probe's name → since when (mono ns) it fails on this machine."""
         self._over = False
 
     @property
@@ -111,6 +113,11 @@ class SlowProbes:
         """Whether a probe of the guest did not answer last. A probe that could not be asked says nothing."""
         return not self._silent.isdisjoint(self._names.get(sid, ()))
 
+    def failing_since(self, sid: str) -> int | None:
+        """Since when (mono ns) a probe of the guest fails on this machine; None if none does."""
+        since = [self._failing.get(name) for name in self._names.get(sid, ())]
+        return min((moment for moment in since if moment is not None), default=None)
+
     def trouble(self, sid: str) -> str:
         """What was seen instead of the guest's answer; empty if it was only silence."""
         mine = self._names.get(sid, ())
@@ -139,6 +146,10 @@ class SlowProbes:
                 self._silent.add(probe.name)
             else:
                 self._silent.discard(probe.name)
+            if answer == "unknown" and not isinstance(probe, AgentProbe | ProcessProbe):  # those wait for the cluster
+                self._failing.setdefault(probe.name, asked)
+            else:
+                self._failing.pop(probe.name, None)
             if answer != "good":
                 self._good[probe.name] = None
             elif self._good[probe.name] is None:

@@ -150,8 +150,11 @@ def production(harm: Harm, names: Mapping[str, str]) -> list[Fact]:
     return [Fact(_PRODUCTION, ", ".join(parts), note)]
 
 
-def _was_only_shut_down(sid: str, stops: Sequence[GuestStops]) -> bool:
-    rows = [row for row in stops if row.guest == sid]
+def _was_only_moved(outage: Outage, stops: Sequence[GuestStops]) -> bool:
+    """Return whether the outage began during a planned move, and its guest was never stopped in any other way."""
+    if outage.cause not in ("evacuation", "healing"):
+        return False
+    rows = [row for row in stops if row.guest == outage.guest]
     return any(row.ours.restarts for row in rows) and not any(row.ours.crashes or row.silences for row in rows)
 
 
@@ -163,8 +166,8 @@ def _longest_outage(harm: Harm) -> Iterator[str]:
         longest = max(certain, key=downtime.middle)
         boot = ", plus the rest of its boot" if downtime.lacks_its_boot(longest) else ""
         yield f"The longest measured outage was that of {longest.guest}: {downtime.length([longest])}{boot}."
-        if _was_only_shut_down(longest.guest, harm.stops):
-            yield "That was a clean shutdown, and no failover."
+        if _was_only_moved(longest, harm.stops):
+            yield "It began during a planned move, and was no failover."
     if late := [outage for outage in outages if outage.last_service]:
         latest = max(late, key=lambda outage: outage.last_service)
         yield f"A service of {latest.guest} was down for at least {length(int(latest.last_service))}."

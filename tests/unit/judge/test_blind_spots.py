@@ -113,7 +113,18 @@ def test_a_guest_that_we_could_not_ask_for_longer_than_its_rto_may_be_late(aroun
     answers = [("good", -30, 199.9), ("unknown", 201.1, 699.9), ("good", 701.1, END)]
     answers += [("bad", *span) for span in around]
     test = facts(*probed(VICTIM, (0, 147)), probed(BYSTANDER)[0], *(samples(BYSTANDER, *one) for one in answers))
-    assert [(one.code, one.verdict) for one in judged(test).findings] == [("late_recoveries", "inconclusive")]
+    verdicts = {finding.code: finding.verdict for finding in judged(test).findings}
+    assert verdicts == {"late_recoveries": "inconclusive", "bystander-unobserved": "inconclusive"}
+
+
+@pytest.mark.parametrize(("until", "verdict"), [(210, "accepted"), (260, "inconclusive")])
+def test_a_probe_that_made_no_attempt_sees_no_outage_and_proves_none(until: int, verdict: str) -> None:
+    """The guest's port stays open meanwhile, and the gap is shorter than its RTO."""
+    command = "command:vm:102"
+    answers = [("good", -30, 199.9), ("unknown", 200, until), ("good", until + 0.1, END)]
+    streaks = [samples(command, *answer) for answer in answers]
+    test = facts(*probed(VICTIM, (0, 147)), *probed(BYSTANDER), probed(command)[0], *streaks)
+    assert judged(test).verdict == verdict
 
 
 @pytest.mark.parametrize(("node_is_silent", "low"), [([], 20), ([(0, END)], 140)])

@@ -15,7 +15,7 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.guests.application import Page
 
 CLOCK = LiveClock()
-HOST = "192.0.2.21"
+HOST = "127.0.0.1"
 
 
 @pytest.fixture

@@ -26,10 +26,14 @@ def test_only_the_return_of_ha_guests_is_a_forecast(needs, forecasts, is_forecas
     assert (guests.value, "calculated" in guests.note) == ("1 of 1", is_forecast)
 
 
-@pytest.mark.parametrize(("crashes", "named", "excused"), [(0, False, True), (1, True, False)])
-def test_a_crash_names_its_guest_and_only_a_shutdown_is_called_no_failover(crashes, named, excused):
+@pytest.mark.parametrize(
+    ("crashes", "cause", "named", "excused"),
+    [(0, "evacuation", False, True), (1, "evacuation", True, False), (0, "fault", False, False)],
+)
+def test_a_crash_names_its_guest_and_only_a_move_is_called_no_failover(crashes, cause, named, excused):
     stops = [GuestStops(guest="vm:105", crashes=crashes, restarts=1, complete=True)]
-    (fact,) = scope.production(scope.Harm(stops, [Outage(guest="vm:105", low=529, high=530)]), {"vm:105": "wiki"})
+    outage = Outage(guest="vm:105", cause=cause, low=529, high=530)
+    (fact,) = scope.production(scope.Harm(stops, [outage]), {"vm:105": "wiki"})
     assert ("wiki crashed." in fact.note, "no failover" in fact.note) == (named, excused)
 
 
