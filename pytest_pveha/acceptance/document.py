@@ -19,6 +19,7 @@ from pytest_pveha.acceptance.rows import (
     Record,
     ResultRow,
     RunRow,
+    WaiverRow,
     WarningRow,
 )
 from pytest_pveha.acceptance.signed_page import fit_on_page_one, signed_page
@@ -57,6 +58,7 @@ _SOFTWARE: Final = (PROXMOX, "kernel", *(PACKAGE + name for name in ("pve-ha-man
 _OF_NODES: Final = {"power-cut": "Power cut", "network-loss": "Network loss", "reboot": "Clean reboot"}
 _DAY: Final = 86400
 _MOST_NAMED: Final = 4
+_WRITTEN_BY_PEOPLE: Final = ("ticket", "tickets", "granted_by", "operator", "approver")
 _MOST_CHANGES: Final = 8
 _IN_A_ROW: Final = 12
 """The most guests without HA that share a row, which must fit on a page."""
@@ -131,12 +133,19 @@ def _printable(value: Any) -> Any:
     if isinstance(value, NextStep):
         return NextStep(_printable(value.text), tuple(words.clean(value.commands)))
     if is_dataclass(value) and not isinstance(value, type):
-        return replace(value, **{field.name: _printable(getattr(value, field.name)) for field in fields(value)})
+        return replace(value, **{field.name: _printable_field(value, field.name) for field in fields(value)})
     if isinstance(value, list | tuple):
         return type(value)(map(_printable, value))
     if isinstance(value, Enum):
         return value
     return words.clean(re.sub("`([^`]+)`", r"“\1”", value) if isinstance(value, str) else value)
+
+
+def _printable_field(row: Any, name: str) -> Any:
+    """Return the field as ``_printable`` does. What a person wrote keeps its backticks."""
+    if name in _WRITTEN_BY_PEOPLE or isinstance(row, WaiverRow):
+        return words.clean(getattr(row, name))
+    return _printable(getattr(row, name))
 
 
 def _all_steps(steps: Sequence[NextStep]) -> RecordTable:

@@ -41,6 +41,10 @@ MAX_DEPTH = 40
 """Deepest accepted nesting; the schema itself needs eight levels."""
 
 _TAG = "tag:yaml.org,2002:"
+_NUMBER_AFTER_TEXT = re.compile(r" #\S*\d(?:(?!\s+#\s)[^\r\n])*")
+"""What YAML takes for a comment in ``RT #4711``, up to a real comment."""
+_NUMBER_AS_VALUE = re.compile(r":\s+#\S*\d")
+_GUEST_ID = re.compile(r"(vm|ct):\d+")
 
 Key = str | int
 Where = tuple[Key, ...]
@@ -143,7 +147,7 @@ def spelled(where: Where) -> str:
     """Return ``nodes.pve1.bmc: `` or ``guests[0].id: ``; empty for the whole file."""
     text = ""
     for index, key in enumerate(where):
-        if isinstance(key, str) and ":" in key and "fingerprints" not in where[:index]:
+        if isinstance(key, str) and ":" in key and not _GUEST_ID.fullmatch(key) and "fingerprints" not in where[:index]:
             key = f"{key.partition(':')[0]}:…"  # without the blank, `{password:secret}` is a single key
         text += f"[{key}]" if isinstance(key, int) else f".{shown(key)}"
     return f"{text.removeprefix('.')}: " if text else ""
@@ -395,7 +399,14 @@ class _Walk:
                     items.append(item_value)
             return tuple(items)
         if isinstance(node, ScalarNode):
-            self._document.places.setdefault(where, (node.start_mark.index, node.end_mark.index))
+            begin, end = node.start_mark.index, node.end_mark.index
+            is_plain_text = tag == f"{_TAG}str" and not node.style
+            if is_plain_text and (rest := _NUMBER_AFTER_TEXT.match(self._document.text, end)):
+                self._document.places.setdefault(where, (begin, rest.end()))
+                text = CutText(node.value)
+                text.whole = f"{text}{rest[0].rstrip()}"
+                return text
+            self._document.places.setdefault(where, (begin, end))
             return self._scalar(str(node.value), tag.removeprefix(_TAG), where, line)
         return self._report(where, _NO_TAG, line)
 
@@ -413,6 +424,9 @@ class _Walk:
                     return Number(text)
                 case "bool":
                     return text.lower() in {"true", "yes", "on"}
+                case "null" if _NUMBER_AS_VALUE.search(self._document.text_of(self._document.line(where))):
+                    what = 'has no value, because # begins a comment; write a text like "#4711" in quotes'
+                    return self._report(where, what, self._document.line(where))
                 case "null" if where in (("consent", "granted_by"), ("consent", "ticket")):
                     line = self._document.lines.get(where, line)  # an empty value begins where the next key does
                     return self._report(where, "is still blank; fill it in once the consent is approved", line)
@@ -440,6 +454,13 @@ class _Walk:
         if depth > MAX_DEPTH:
             what = f"nested deeper than {MAX_DEPTH} levels, or an alias of a block inside itself"
             raise self._document.refuse([InventoryFinding((), what, line)])
+
+
+class CutText(str):
+    """A text that YAML has ended before a ``#`` with a number. Only where any text is allowed, that was no comment."""
+
+    __slots__ = ("whole",)
+    whole: str
 
 
 class Whole(int):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable
 from datetime import date, datetime
@@ -11,7 +12,7 @@ from typing import Annotated, Final
 
 from pydantic import BeforeValidator, Field, WithJsonSchema
 
-from pytest_pveha.inventory.document import Number, Whole, shown
+from pytest_pveha.inventory.document import CutText, Number, Whole, shown
 
 _UNITS: Final = {
     **dict.fromkeys(("ms", "millisecond", "milliseconds"), 0.001),
@@ -185,7 +186,13 @@ _one_line = _matching(r"\S(.{0,126}\S)?", "a short text of at most 128 character
 
 
 def _short_text(value: object) -> str:
-    """Join the lines of a text that YAML's ``>`` or ``|`` has left with line breaks."""
+    """Join the lines of a text that YAML's ``>`` or ``|`` has left with line breaks. Refuse one that it has cut."""
+    if isinstance(value, CutText):
+        raise Rewrite(
+            f'YAML reads only "{shown(value)}", because # begins a comment; write the text in quotes, or put a space '
+            "after the # of a comment",
+            json.dumps(value.whole, ensure_ascii=not value.whole.isprintable()),
+        )
     if isinstance(value, str) and "\n" in value:
         value = " ".join(filter(None, (line.strip(" ") for line in value.split("\n"))))
     return _one_line(value)

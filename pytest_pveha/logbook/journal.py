@@ -26,7 +26,7 @@ from datetime import datetime
 from io import BytesIO
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Final, NoReturn
+from typing import Any, BinaryIO, Final, NoReturn
 
 from pydantic_core import from_json
 
@@ -379,12 +379,20 @@ def being_written(path: Path) -> bool:
 def _read_bytes(path: Path) -> bytes:
     try:
         with path.open("rb") as file:
-            is_huge = os.fstat(file.fileno()).st_size > LARGEST
-            if is_huge and not file.peek().startswith(b'{"data":'):  # a wrong file must not fill the memory
-                _refuse(path, 1, "is not a journal line")
+            if os.fstat(file.fileno()).st_size > LARGEST:
+                _check_form(path, file)
+                file.seek(0)
             return file.read()
     except OSError as error:
         raise EvidenceError(f"{path}: cannot read the journal: {error.strerror}") from error
+
+
+def _check_form(path: Path, file: BinaryIO) -> None:
+    """Refuse a large file at the first line that can't be a journal's, before it fills the memory."""
+    for number, line in enumerate(iter(lambda: file.readline(LARGEST), b""), start=1):
+        is_torn_end = number > 1 and len(line) < LARGEST and not line.endswith(b"\n")
+        if not is_torn_end and not (line.startswith(b'{"data":') and line.endswith(b"\n")):
+            _refuse(path, number, "is not a journal line")
 
 
 def _split_tail(content: bytes) -> tuple[bytes, bytes]:

@@ -110,6 +110,13 @@ def test_a_run_that_counted_no_crashes_keeps_the_record_from_saying_that_there_w
     assert (production("r1"), production("another")) == ("no crash", "no crash seen")
 
 
+def test_a_ticket_keeps_its_backticks(lab: Lab) -> None:
+    lab.run()
+    page = document(replace(lab.combined(), tickets=["`CHG-1`"], operator="`Jo`"), grouped=True)
+    assert "`CHG-1`" in repr(page.summary)
+    assert page.signers["Tested by"] == "`Jo`"
+
+
 def test_the_printed_commands_check_it(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     text = "\n".join(page.extract_text() for page in PdfReader(folder / "acceptance.pdf").pages)
     printed = text.partition(HOW_TO_CHECK)[2]

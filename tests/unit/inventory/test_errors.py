@@ -274,6 +274,11 @@ def test_the_small_inventories_are_right_before_they_are_changed(tmp_path: Path)
         assert load(path).model.site.name in ("small", "tiny")
 
 
+def test_an_error_names_its_guest(tmp_path: Path) -> None:
+    text = REAL + 'backup: {storage: pbs, restore: {guests: {"vm:101": {needs: 5}}}}\n'
+    assert "backup.restore.guests.vm:101.needs: " in refusal(tmp_path, text)
+
+
 def test_missing_file(tmp_path: Path) -> None:
     """A file that is not there is said, with what to try."""
     with pytest.raises(InventoryError) as caught:

@@ -181,6 +181,23 @@ def test_a_healer_goes_on_where_the_run_ended(tmp_path: Path) -> None:
     assert lines[1].data == {"fault": "power-cut-1", "by": "pveha heal"}
 
 
+@pytest.mark.parametrize("tolerant_tail", [False, True])
+def test_a_padded_journal_is_refused_before_it_fills_the_memory(tmp_path: Path, tolerant_tail: bool) -> None:
+    path = tmp_path / "journal.jsonl"
+    lines = written(path, ["one", "two"]).count(b"\n")
+    os.truncate(path, 4 * 2**30)
+    with pytest.raises(EvidenceError, match=rf"journal\.jsonl:{lines + 1}: is not a journal line"):
+        read(path, tolerant_tail=tolerant_tail)
+
+
+def test_a_large_journal_may_have_a_torn_end(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    path = tmp_path / "journal.jsonl"
+    content = written(path, ["note"] * 10)
+    path.write_bytes(content + b"\0\0")
+    monkeypatch.setattr("pytest_pveha.logbook.journal.LARGEST", len(content) // 2)
+    assert len(read(path, tolerant_tail=True)) == content.count(b"\n")
+
+
 def test_a_torn_last_line_is_set_aside(tmp_path: Path) -> None:
     """What a killed writer left of its last line is kept beside, and a note says so."""
     path = tmp_path / "j"
