@@ -90,6 +90,14 @@ def read_record(folder: Path, inventory: InventoryFile) -> EarlierRecord | None:
     return None
 
 
+def why_not_continued(folder: Path) -> str:
+    """Return the line for the terminal about a newest record that ``read_record`` can't use."""
+    with suppress(OSError, ValueError, TypeError, RecursionError):
+        if not check_sealed_files(folder) and "completeness" not in json.loads((folder / RECORD).read_bytes()):
+            return f"The record {folder} is too old to be continued, so this one begins anew."
+    return f"NOT CONTINUED: {folder} is no intact record of this cluster, so no exception lasts"
+
+
 def _check_signature(folder: Path) -> None:
     """Raise OSError or EvidenceError unless the folder's signature fits its manifest."""
     signature, allowed = ((folder / name).read_text(encoding="utf-8") for name in (SIGNATURE, ALLOWED_SIGNERS))

@@ -16,7 +16,7 @@ from typing import Final
 from pytest_pveha.acceptance.advice import next_steps
 from pytest_pveha.acceptance.after_a_job import says_the_same
 from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, SIMULATED, AcceptanceDocument, document
-from pytest_pveha.acceptance.earlier_records import newest_record, record_folders
+from pytest_pveha.acceptance.earlier_records import newest_record, record_folders, why_not_continued
 from pytest_pveha.acceptance.inputs import INPUTS, RecordInputs, Writer
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.overview import list_site
@@ -129,7 +129,7 @@ def write_record(
                 raise UsageError(f"no record was written. {lines[0]}")
     except OSError as error:
         raise UsageError(f"no record was written: {error.filename or site}: {error.strerror}") from None
-    lines += [f"NOT CONTINUED: {old} is no intact record of this cluster, so no exception lasts" for old in unusable]
+    lines += [why_not_continued(old) for old in unusable]
     lines += list_site(reports, inventory, status)
     return WrittenRecord(folder, status, document(record, grouped=True), lines)
 

@@ -50,6 +50,8 @@ def test_the_run_counts_in_a_new_record(shell: Shell, site: Path) -> None:
     keep_proofs(site / "site.yml")
     done = shell.pveha("acceptance", "site.yml")
     assert done.code == 0, done.out + done.err
+    assert "too old" in done.out
+    assert "NOT CONTINUED" not in done.out
     old = site / RECORD
     (new,) = set(old.parent.glob("2*")) - {old}
     assert QUICK in (new / "SOURCES").read_text(encoding="utf-8")
