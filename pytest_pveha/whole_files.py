@@ -8,6 +8,7 @@ from __future__ import annotations
 import errno
 import os
 import stat
+from contextlib import suppress
 from pathlib import Path
 
 from pytest_pveha.terms.sealed import sealed_around
@@ -84,11 +85,15 @@ def _write_by_draft(path: Path, content: bytes, mode: int, *, new: bool = False,
             draft.unlink()
 
 
-def rewrite(path: Path, content: bytes) -> None:
+def rewrite(path: Path, content: bytes, *, private: bool = False) -> None:
     """Write a file that the user named: follow links, and keep owner, group and permissions of an existing file.
 
     What can't be replaced like that is written in place: a device, a pipe, a mounted file, a file in a read-only
     folder, or another user's file.
+
+    Args:
+        private: give a new file, or one that everybody may read, the mode 0600. A file that its owner shares only with
+            a group stays so, because a job may read it that way.
 
     Raises:
         PermissionError: the file is read-only. That also holds for root.
@@ -101,8 +106,11 @@ def rewrite(path: Path, content: bytes) -> None:
     exists = target.exists()
     if exists and not (target.stat().st_mode & _WRITABLE and os.access(target, os.W_OK)):
         raise PermissionError(errno.EACCES, "the file is read-only", str(path))
+    if private and exists and target.stat().st_mode & stat.S_IROTH:
+        with suppress(PermissionError):  # it is another user's, or the file system has no modes
+            target.chmod(0o600)
     try:
-        _write_by_draft(target, content, 0o600 if exists else 0o666, keep_access=exists)
+        _write_by_draft(target, content, 0o600 if exists or private else 0o666, keep_access=exists)
     except OSError as error:
         if error.errno not in (errno.EACCES, errno.EPERM, errno.EROFS, errno.EBUSY):
             raise

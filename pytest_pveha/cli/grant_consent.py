@@ -64,7 +64,7 @@ def write(inventory: Path, block: str) -> None:
         encoding = encoding_of(before)
         after = _with_block(before.decode(encoding), block).encode(encoding)
         load(inventory, after)
-        rewrite(inventory, after)
+        rewrite(inventory, after, private=True)
     except (InventoryError, OSError, UnicodeError) as error:
         raise UsageError(f"{inventory} is unchanged, so paste the block yourself. Writing it failed: {error}") from None
 

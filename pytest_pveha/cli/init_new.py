@@ -14,7 +14,8 @@ from typing import Any
 
 import paramiko
 
-from pytest_pveha.cli.describe.access import SSH_PORT, Access
+from pytest_pveha.cli.confirm_host_keys import confirm_host_keys
+from pytest_pveha.cli.describe.access import KNOWN_HOSTS, SSH_PORT, Access
 from pytest_pveha.cli.describe.describe import Description, describe
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.files import keep_out_of_git, record_of, record_text, write_new
@@ -30,7 +31,7 @@ from pytest_pveha.cli.questions import ask, ask_secret, confirm
 from pytest_pveha.cli.site_options import BMC, TOKEN, api_endpoint
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import TokenRefused, UsageError
-from pytest_pveha.handles.wire.first_contact import certificate, fingerprint_of
+from pytest_pveha.handles.wire.first_contact import certificate
 from pytest_pveha.handles.wire.pve_api import may_be_secret
 from pytest_pveha.inventory import load
 from pytest_pveha.logbook.evidence import sshsig
@@ -87,21 +88,13 @@ class _Site:
             forwards=forwards,
             ssh_port=options.ssh_port or SSH_PORT,
             ssh_jump=options.ssh_jump or "",
+            known_hosts=self._name_in_inventory(options.known_hosts) or KNOWN_HOSTS,
         )
 
     def trusted(self, draft: Draft) -> None:
         """Ask the user to confirm the nodes' host keys before the first SSH login."""
         self.path(draft)  # raises now, before any login, if the inventory can't be written
-        if self.options.no_questions or not draft.unconfirmed:
-            return
-        prose(
-            "The nodes show these SSH host keys; `ssh-keygen -lf /etc/ssh/ssh_host_ed25519_key.pub` prints them there:"
-        )
-        for where in draft.unconfirmed:
-            say(f"  {where[1]:<16}{fingerprint_of(draft.get(*where))}")
-        if not confirm("Are they right?"):
-            raise UsageError("stopped before any SSH login, and nothing was written; find out why the host keys differ")
-        draft.unconfirmed.clear()
+        confirm_host_keys(draft, asks=not self.options.no_questions)
 
     def path(self, draft: Draft) -> Path:
         """Return where the inventory goes. UsageError if something is there already."""
@@ -216,7 +209,7 @@ class _Site:
             raise UsageError("the answer is empty, and the cluster can't be read without it")
         path = self._secret_file(name)
         keep_out_of_git(path)
-        write_new(path, f"{secret}\n", 0o600)
+        write_new(path, f"{secret}\n")
         prose(f"written to {path}, for your user alone, and listed in .gitignore")
         return f"file:{path.name}"
 
@@ -308,14 +301,14 @@ def _print_summary(path: Path, draft: Draft, text: str, guests_in_words: str) ->
         prose(f"warning: {warning}")
     say(f"written: {path} ({counted(len(draft.get('nodes')), 'node')}, {guests_in_words})")
     say(f"         {record_of(path)}, for `pveha init --update` and `pveha simulate`")
-    marks = re.findall(r"# (guess|confirm|missing|not read): ", text)
+    marks = re.findall(r"# (guess|missing|not read): ", text)
     say(f"marked:  {', '.join(f'{count} times `{word}:`' for word, count in Counter(marks).items())}")
 
 
 def _head(draft: Draft, day: str) -> list[str]:
     return [
         f"The cluster {draft.get('site', 'name')}, as `pveha init` found it on {day}.",
-        "Please check each `guess` and `confirm`. To add what is `missing`, fill it in and remove that mark.",
+        "Please check each `guess`. To add what is `missing`, fill it in and remove that mark.",
     ]
 
 

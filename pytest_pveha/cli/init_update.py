@@ -5,9 +5,11 @@ from __future__ import annotations
 import argparse
 import dataclasses
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
+from pytest_pveha.cli.confirm_host_keys import confirm_host_keys
 from pytest_pveha.cli.describe import describe
 from pytest_pveha.cli.describe.access import KNOWN_HOSTS, SSH_PORT, Access
 from pytest_pveha.cli.describe.changes import InventoryChange, apply, changes, only_listed
@@ -31,7 +33,8 @@ def update(path: Path, options: argparse.Namespace) -> int:
     inventory_data, old_record = by_id(data_of(path)), recorded(path)
     forwards = options.forwards or _recorded_forwards(old_record)
     way_in = _way_in(inventory, forwards, options, old_record["inventory"] if old_record else inventory_data)
-    description = describe.describe(way_in, trusted=lambda draft: None, say=lambda what: None, any_size=True)
+    trusted = partial(confirm_host_keys, asks=not options.no_questions)
+    description = describe.describe(way_in, trusted, say=lambda what: None, any_size=True)
     if old_record is None:
         say(f"{record_of(path)} is missing, so the cluster is compared with the inventory itself")
         old_inventory, old_simulator = _common(inventory_data, description.draft.data), description.simulator
@@ -48,7 +51,7 @@ def update(path: Path, options: argparse.Namespace) -> int:
         count = _write_changes(path, inventory, inventory_data, inventory_changes, description.draft)
         record: dict[str, Any] = {"forwards": str(forwards)} if forwards else {}
         record |= {"inventory": _new_record(old_inventory, description.draft), "simulator": description.simulator}
-        write_file(record_of(path), record_text(record).encode())
+        write_file(record_of(path), record_text(record).encode(), private=True)
         say(f"written: {path} ({count} changes), {record_of(path)}")
         return WRITTEN
     if inventory_changes or simulator_changes:
@@ -77,7 +80,7 @@ def _write_changes(path: Path, inventory: InventoryFile, data: Any, changed: lis
     for change in edited_by_hand:
         say(f"kept as it is in {path}: {'.'.join(change.where)}")
     if to_apply:
-        write_file(path, updated(path, to_apply, now).encode())
+        write_file(path, updated(path, to_apply, now).encode(), private=True)
     return len(to_apply)
 
 
@@ -97,6 +100,7 @@ def _way_in(inventory: InventoryFile, forwards: Path | None, options: argparse.N
         way_in,
         ssh_port=options.ssh_port or way_in.ssh_port,
         ssh_jump=options.ssh_jump or way_in.ssh_jump,
+        known_hosts=str(options.known_hosts.expanduser().absolute()) if options.known_hosts else way_in.known_hosts,
         # the inventory then has forwarded addresses, not the nodes'
         known_addresses={} if forwards else _addresses(old_inventory),
     )

@@ -59,9 +59,9 @@ def complain(text: str, *, prefix: str = "pveha: ") -> None:
         print(*rows, sep="\n", file=sys.stderr, flush=True)
 
 
-def write_file(path: Path, content: bytes) -> None:
-    """Replace a file atomically, and keep its permissions. UsageError if it can't be written."""
+def write_file(path: Path, content: bytes, *, private: bool = False) -> None:
+    """Replace a file atomically, as ``rewrite`` does. UsageError if it can't be written."""
     try:
-        rewrite(path, content)
+        rewrite(path, content, private=private)
     except OSError as error:
         raise UsageError(f"{path}: cannot be written: {error.strerror}") from None

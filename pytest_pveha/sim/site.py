@@ -25,7 +25,7 @@ from typing import Any
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from pytest_pveha.sim.forwards import forwards
+from pytest_pveha.sim.forwards import HOST, forwards
 from pytest_pveha.sim.monitoring import Monitoring
 from pytest_pveha.sim.points import DefectError
 from pytest_pveha.sim.scheduler import Scheduled, Scheduler
@@ -219,6 +219,8 @@ class SimulatedSite(Scheduled):
         self.world.pdu_login = f"{BMC_USER}:{secrets.token_hex(8)}"
         self._write_secret("pdu-curl", f'user = "{self.world.pdu_login}"\n'.encode())
         self._write_secret("id_ed25519", _openssh(login))
+        known_hosts = [f"[{HOST}]:{nodes[name]['ssh']} {_public(key)}\n" for name, key in host_keys.items()]
+        (self.runtime / "known_hosts").write_text("".join(known_hosts))
         (self.runtime / "forwards").write_text(forwards(self.world, nodes, guests, pbs["port"] if pbs else None))
         self._described = {
             "name": self.spec.name,

@@ -62,7 +62,7 @@ def test_the_three_commands_end_in_a_complete_and_signed_record(tmp_path: Path) 
     programs = install(tmp_path)
     with place() as here:
         with undescribed(tmp_path, SHOP) as owner:
-            init = f"{init.replace('pve1.example', INSIDE)} --no-questions {shlex.join(owner.access)}"
+            init = f"{init.replace('pve1.example', INSIDE)} {shlex.join(owner.unattended)}"
             assert typed(programs, here, init).returncode == 0
             consent = signed(typed(programs, here, plan).stdout)
         inventory = here.folder / "prod.yml"

@@ -75,6 +75,16 @@ def test_a_named_file_keeps_who_may_read_and_write_it(tmp_path: Path) -> None:
     assert (status.st_uid, status.st_gid, status.st_mode & 0o777, path.read_bytes()) == (*owner, 0o666, b"new")
 
 
+@pytest.mark.parametrize(("before", "after"), [(None, 0o600), (0o644, 0o600), (0o664, 0o600), (0o660, 0o660)])
+def test_a_private_file_is_not_left_open_to_everybody(tmp_path: Path, before: int | None, after: int) -> None:
+    path = tmp_path / "site.yml"
+    if before is not None:
+        path.touch()
+        path.chmod(before)
+    rewrite(path, b"new", private=True)
+    assert (path.stat().st_mode & 0o777, path.read_bytes()) == (after, b"new")
+
+
 def test_a_read_only_file_stays(tmp_path: Path) -> None:
     path = tmp_path / "site.yml"
     path.write_text("old")

@@ -35,10 +35,13 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser.add_argument("--ssh-key", metavar="FILE", type=Path, help="that user's key; default: the agent's")
     parser.add_argument("--ssh-port", metavar="PORT", type=_port, help="the nodes' SSH port; default: 22")
     parser.add_argument(
+        "--known-hosts", metavar="FILE", type=Path, help="the confirmed SSH host keys; default: ~/.ssh/known_hosts"
+    )
+    parser.add_argument(
         "--ssh-jump",
         metavar="USER@HOST",
         type=ssh_jump,
-        help="a jump host that is in ~/.ssh/known_hosts; may end with :PORT",
+        help="a jump host whose key is in that file; may end with :PORT",
     )
     parser.add_argument("--bmc-user", metavar="NAME", help="the user of the nodes' BMCs")
     parser.add_argument(
@@ -62,6 +65,8 @@ def _port(text: str) -> int:
 
 def run(options: argparse.Namespace) -> int:
     """Read the cluster and write its inventory; with ``--update``, compare it with an existing one instead."""
+    if options.known_hosts and not options.known_hosts.expanduser().is_file():
+        raise UsageError(f"--known-hosts {options.known_hosts}: there is no such file")
     if options.update:
         from pytest_pveha.cli.init_update import update
 

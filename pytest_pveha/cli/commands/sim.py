@@ -191,14 +191,12 @@ def _stop(site: Embedded) -> None:
 
 
 def _tell(site: Embedded, inventory: InventoryFile, speed: float) -> None:
-    """Print commands that reach each node of the simulated site, and write the known_hosts file that they use."""
+    """Print commands that reach each node of the simulated site."""
     from pytest_pveha.handles.drivers.ipmi import Ipmi
 
     api = site.inventory.model.cluster.api
     assert api is not None
     known = site.runtime / "known_hosts"
-    hosts = [f"[{node.address}]:{node.ssh.port} {node.ssh.host_key}\n" for node in site.inventory.model.nodes.values()]
-    known.write_text("".join(hosts), encoding="utf-8")
     authorization = shlex.quote(f"Authorization: PVEAPIToken={api.token_id}=")
     say(f"SIMULATED cluster {inventory.name}, at {speed:g} times real time; process {site.pid}")
     say(f"credentials, for this site only: {site.runtime}")  # scripts read the folder from this line
@@ -245,6 +243,7 @@ def init_arguments(site: Embedded) -> list[str]:
         "--ca-file": "ca.pem",
         "--token-file": "token",
         "--ssh-key": "id_ed25519",
+        "--known-hosts": "known_hosts",
         "--bmc-password-file": "bmc-password",
     }
     words = [f"https://{api_address}"]

@@ -16,9 +16,9 @@ from pytest_pveha.clock import READ, Clock
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, UsageError
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.json_reply import some_rows
-from pytest_pveha.handles.wire.first_contact import host_key, host_key_behind, is_known, verified_certificate
+from pytest_pveha.handles.wire.first_contact import host_key, host_key_behind, verified_certificate
 from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi
-from pytest_pveha.handles.wire.ssh import SshTarget
+from pytest_pveha.handles.wire.ssh import SshTarget, is_known
 from pytest_pveha.handles.wire.tls import Trust
 from pytest_pveha.inventory.secrets import SecretRef
 from pytest_pveha.inventory.values import host_port, joined
@@ -60,7 +60,7 @@ class Access:
     ssh_jump: str = ""
     """``USER@HOST:PORT``; empty without a jump host."""
     known_hosts: str = KNOWN_HOSTS
-    """The file that has the jump host's key."""
+    """The file that confirms the host keys of the nodes and of a jump host."""
     known_addresses: Mapping[str, str] = field(default_factory=dict)
     """The nodes' addresses as an earlier look found them."""
     host_keys: tuple[str, ...] = ()
@@ -174,11 +174,11 @@ def _is_verified(access: Access, place: Place, clock: Clock) -> bool:
     return True
 
 
-def _host_key(access: Access, host: str, port: int, clock: Clock) -> str:
-    """Fetch a node's host key. Raises UsageError if the jump host refuses us: more attempts may get us banned."""
+def _login(access: Access, host: str, port: int) -> SshTarget:
+    """Return the login to a node, which expects only the host keys that the user has confirmed."""
     key = access.file(access.ssh_key) if access.ssh_key else None
     known_hosts = access.file(access.known_hosts)
-    login = SshTarget(
+    return SshTarget(
         host,
         host,
         port,
@@ -188,12 +188,17 @@ def _host_key(access: Access, host: str, port: int, clock: Clock) -> str:
         access.host_keys,
         agent=key is None,
     )
+
+
+def _host_key(access: Access, login: SshTarget, clock: Clock) -> str:
+    """Fetch a node's host key. Raises UsageError if the jump host refuses us: more attempts may get us banned."""
     if not access.ssh_jump:
-        return host_key(host, port, clock, clock.deadline(READ), login)
+        return host_key(login.host, login.port, clock, clock.deadline(READ), login)
     user, _, place = access.ssh_jump.rpartition("@")
-    jump = SshTarget("the jump host", *host_port(place, SSH_PORT), user, key, known_hosts, agent=key is None)
+    known_hosts = access.file(access.known_hosts)
+    jump = SshTarget("the jump host", *host_port(place, SSH_PORT), user, login.key, known_hosts, agent=login.agent)
     try:
-        return host_key_behind(jump, host, port, clock, clock.deadline(SITE_TIMEOUT), login)
+        return host_key_behind(jump, login.host, login.port, clock, clock.deadline(SITE_TIMEOUT), login)
     except AuthRefused as error:
         raise UsageError(str(error)) from None
 
@@ -212,16 +217,17 @@ def _put_ssh(access: Access, node: str, address: str, draft: Draft, clock: Clock
     if access.ssh_jump:
         ssh |= {"jump": access.ssh_jump, "known_hosts": access.known_hosts}
     draft.put("nodes", node, "ssh", value=ssh)
+    login = _login(access, host, port)
     try:
         if access.forwards.to(address, access.ssh_port) is None:
             raise SiteError(f"{address}:{access.ssh_port} isn't forwarded")
-        key = _host_key(access, host, port, clock)
+        key = _host_key(access, login, clock)
     except SiteError as error:
         draft.unread["nodes", node, "ssh"] = str(error)
         why = "SSH did not respond; write host_key instead, as ssh-keyscan prints it"
         draft.put("nodes", node, "ssh", "known_hosts", value=access.known_hosts, guess=why)
         return error
     draft.put("nodes", node, "ssh", "host_key", value=key)
-    if not is_known(host, port, key):
-        draft.unconfirmed["nodes", node, "ssh", "host_key"] = "it is in /etc/ssh/ssh_host_*_key.pub on the node"
+    if not is_known(login, key):
+        draft.unconfirmed.append(node)
     return None

@@ -32,8 +32,8 @@ class Draft:
     data: dict[str, Any] = field(default_factory=dict)
     guesses: dict[Where, str] = field(default_factory=dict)
     """Guessed values, each with the reason."""
-    unconfirmed: dict[Where, str] = field(default_factory=dict)
-    """Host keys that the user hasn't confirmed yet, each with a hint on how to check it."""
+    unconfirmed: list[str] = field(default_factory=list)
+    """The nodes whose SSH host keys the user has yet to confirm."""
     notes: dict[Where, list[str]] = field(default_factory=dict)
     """Lines about what is missing, by the block that lacks it."""
     unread: dict[Where, str] = field(default_factory=dict)
@@ -60,8 +60,7 @@ class Draft:
     @property
     def marks(self) -> dict[Where, str]:
         """Return the comment behind each value that has one."""
-        confirm = {where: f"confirm: {how}" for where, how in self.unconfirmed.items()}
-        return confirm | {where: f"guess: {why}" for where, why in self.guesses.items()}
+        return {where: f"guess: {why}" for where, why in self.guesses.items()}
 
     def get(self, *where: str) -> Any:
         """Return a value; None if it isn't there."""

@@ -67,8 +67,8 @@ def _plain(value: Any) -> Any:
     return [_plain(item) for item in value] if isinstance(value, tuple | list) else value
 
 
-def write_new(path: Path, text: str, mode: int = 0o644) -> None:
-    """Write a file that doesn't exist yet, completely or not at all.
+def write_new(path: Path, text: str, mode: int = 0o600) -> None:
+    """Write a file that doesn't exist yet, completely or not at all. By default, only its owner may read it.
 
     Raises:
         UsageError: it exists, or can't be written.

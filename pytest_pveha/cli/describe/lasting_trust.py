@@ -141,7 +141,7 @@ def _ca_file(proxies: list[_Proxy], copy: Path, clock: Clock) -> str:
         candidate.write_text(text, encoding="utf-8")
         _verify(proxies, candidate, clock)
     if not copy.exists():
-        write_new(copy, text)
+        write_new(copy, text, 0o644)
     elif not copy.is_file() or copy.read_bytes() != text.encode():
         raise _NoAuthority(f"{copy} exists with another content")
     return copy.name

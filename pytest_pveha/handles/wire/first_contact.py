@@ -10,7 +10,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 import paramiko
-from paramiko.hostkeys import HostKeys
 from paramiko.ssh_exception import IncompatiblePeer
 
 from pytest_pveha.clock import Clock, Deadline, LiveClock
@@ -75,17 +74,6 @@ def host_key_behind(
             return shown_host_key(channel, login)
 
     return _identify("ssh", f"show the host key of {host}:{port}", jump.host, jump.port, clock, deadline, shown)
-
-
-def is_known(host: str, port: int, key: str) -> bool:
-    """Return whether the user's own known_hosts has that key for the host, so that somebody has accepted it."""
-    keys, (kind, blob) = HostKeys(), key.split()
-    try:
-        keys.load(str(Path("~/.ssh/known_hosts").expanduser()))
-    except OSError, UnicodeDecodeError:
-        return False
-    name = host if port == 22 else f"[{host}]:{port}"
-    return keys.check(name, paramiko.PKey.from_type_string(kind, base64.b64decode(blob)))
 
 
 def speaks_ipmi(host: str, port: int, seconds: float) -> bool:

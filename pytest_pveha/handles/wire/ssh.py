@@ -520,6 +520,15 @@ def shown_host_key(sock: paramiko.Channel | socket.socket, login: SshTarget | No
         return f"{key.get_name()} {key.get_base64()}"
 
 
+def is_known(target: SshTarget, key: str) -> bool:
+    """Return whether a login would accept this host key, which is ``TYPE BASE64``."""
+    try:
+        _check_host_key(_public_key(key), _host_keys(target), target)
+    except AuthRefused, UsageError:
+        return False
+    return True
+
+
 def _authenticate(transport: paramiko.Transport, target: SshTarget) -> None:
     """Try the key file, then the agent's keys, until one logs in. AuthRefused lists why each failed."""
     keys = [(f"key file {target.key}", _private_key(target.key))] if target.key is not None else []

@@ -121,7 +121,7 @@ def _typed(here: Place, step: str, *words: str, module: str = "pytest_pveha") ->
 def access(runtime: Path) -> list[str]:
     """Return the arguments with which ``pveha init`` reaches the simulated site that has this runtime folder."""
     files = {"--forwards": "forwards", "--ca-file": "ca.pem", "--token-file": "token", "--ssh-key": "id_ed25519"}
-    files["--bmc-password-file"] = "bmc-password"
+    files |= {"--known-hosts": "known_hosts", "--bmc-password-file": "bmc-password"}
     address = (runtime / "forwards").read_text().partition(" ")[0]
     return [f"https://{address}", *(f"{option}={runtime / name}" for option, name in files.items())]
 

@@ -96,6 +96,11 @@ class Somebody:
             *(word for option, name in names.items() for word in (option, str(self.site.runtime / name))),
         ]
 
+    @property
+    def unattended(self) -> list[str]:
+        """The options by which the site is reached without any question."""
+        return [*self.access, "--no-questions", "--known-hosts", str(self.site.runtime / "known_hosts")]
+
     def api(self, method: str, path: str, **params: str) -> None:
         """Somebody changes the site through its API."""
         api = self.site.inventory.model.cluster.api
@@ -131,9 +136,7 @@ def somebody(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Somebody]:
 
 def described(somebody: Somebody, name: str, *words: str) -> tuple[Done, Path]:
     """``pveha init`` has written an inventory of that name without any question."""
-    done = somebody.shell.pveha(
-        "init", f"https://{INSIDE}", *somebody.access, "--no-questions", "--output", name, *words
-    )
+    done = somebody.shell.pveha("init", f"https://{INSIDE}", *somebody.unattended, "--output", name, *words)
     assert done.code == 0, done.out + done.err
     assert "times `guess:`" in done.out
     return done, somebody.shell.place / name
@@ -308,17 +311,25 @@ def test_without_ssh(somebody: Somebody, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_accepted_host_keys_need_no_second_look(somebody: Somebody, tmp_path: Path) -> None:
-    """Keys in the user's own known_hosts are not marked."""
-    lines = [
-        f"[{node.address}]:{node.ssh.port} {node.ssh.host_key}\n"
-        for node in somebody.site.inventory.model.nodes.values()
-    ]
-    (tmp_path / ".ssh").mkdir()
-    (tmp_path / ".ssh" / "known_hosts").write_text("".join(lines[1:]))
+def test_no_host_key_is_used_before_it_is_confirmed(somebody: Somebody, tmp_path: Path) -> None:
+    """The user's own known_hosts confirms a key, and so does the inventory for ``--update``."""
+    first, *others = (somebody.site.runtime / "known_hosts").read_text().splitlines(keepends=True)
+    known_hosts, path = tmp_path / ".ssh" / "known_hosts", somebody.shell.place / "known.yml"
+    known_hosts.parent.mkdir()
+    known_hosts.write_text("".join(others))
     shell = Shell(somebody.shell.place, {**somebody.shell.environment, "HOME": str(tmp_path)})
-    _, path = described(Somebody(somebody.site, shell), "known.yml")
-    assert path.read_text().count("# confirm:") == 1
+    words = ["init", f"https://{INSIDE}", *somebody.access, "--no-questions", "--output", path]
+    refused = shell.pveha(*words)
+    assert (refused.code, refused.out.count("SHA256:"), path.exists()) == (4, 1, False)
+
+    known_hosts.write_text("".join([first, *others]))
+    assert shell.pveha(*words).code == 0
+    assert {file.stat().st_mode & 0o777 for file in (path, path.with_suffix(".found.yml"))} == {0o600}
+
+    known_hosts.unlink()
+    path.write_text(path.read_text().replace(first.split()[-1], others[0].split()[-1]))
+    refused = shell.pveha("init", "--update", "--write", "--no-questions", path)
+    assert (refused.code, refused.out.count("SHA256:")) == (4, 1)
     assert sshsig.owner(path.with_suffix(".signing-key")) == load(path).model.evidence.signer
 
 
@@ -347,7 +358,6 @@ def test_somebody_answers(somebody: Somebody) -> None:
     assert "pveum user token add pveha@pve run --privsep 0" in done.stdout
     assert "pveum user token add pveha@pve run --privsep 1 --expire " in done.stdout
     text = (shell.place / "asked.yml").read_text()
-    assert "confirm:" not in text
     assert answers[0] not in text
     assert "token_secret: file:10.99.0.11.api-token" in text
     assert (shell.place / "10.99.0.11.api-token").stat().st_mode & 0o777 == 0o600
@@ -384,7 +394,8 @@ def test_nodes_on_another_ssh_port_behind_a_jump_host(
         words += ["--no-questions", "--ssh-port=2222", f"--ssh-jump=me@localhost:{jump.port}"]
         (tmp_path / ".ssh" / "known_hosts").touch()
         assert (somebody.shell.pveha(*words).code, jump.logins) == (4, 0)
-        (tmp_path / ".ssh" / "known_hosts").write_text(f"[localhost]:{jump.port} {public(jump.host_key)}\n")
+        of_nodes = (runtime / "known_hosts").read_text()
+        (tmp_path / ".ssh" / "known_hosts").write_text(f"{of_nodes}[localhost]:{jump.port} {public(jump.host_key)}\n")
         done = somebody.shell.pveha(*words)
         assert done.code == 0, done.err
     for node in load(path).model.nodes.values():

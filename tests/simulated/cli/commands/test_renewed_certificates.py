@@ -66,7 +66,7 @@ def init(office: Somebody, folder: Path, **environment: str) -> tuple[Done, Api]
     (folder / "forwards").write_text((runtime / "forwards").read_text() + names)
     done = Shell(folder, office.shell.environment | environment).pveha(
         *("init", INSIDE, "--no-questions", "--forwards", folder / "forwards", "--token-file", runtime / "token"),
-        *("--ssh-key", runtime / "id_ed25519"),
+        *("--ssh-key", runtime / "id_ed25519", "--known-hosts", runtime / "known_hosts"),
         *("--fingerprint", certificate(*host_port(endpoints[0], 0), clock, clock.deadline(10))),
     )
     assert done.code == 0, done.out + done.err

@@ -79,11 +79,9 @@ def test_notes_stand_where_they_belong() -> None:
     draft.put("nodes", "pve1", "room", value="a", guess="from a map")
     draft.lack("nodes", "pve1", line="feed: [FEED]")
     draft.put("guests", "vm:101", "tier", value="gold", guess="how much it matters")
-    draft.unconfirmed["site", "name"] = "ask somebody"
     text = YamlText(draft).inventory(["head"])
     assert "    room: a  # guess: from a map\n    # missing: feed: [FEED]\n" in text
     assert "  - id: vm:101\n    tier: gold  # guess: how much it matters\n" in text
-    assert "  name: lab  # confirm: ask somebody\n" in text
     assert read(text) == tupled(as_inventory(draft.data))
     assert read(text.replace("# missing: ", ""))["nodes"]["pve1"]["feed"] == ("FEED",)
 
