@@ -64,7 +64,7 @@ pipeline {
                     steps {
                         script {
                             outcome = 'did not finish'
-                            tested = exitCode('exec pveha run "$INVENTORY" --preset acceptance $OPTIONS --pveha-fail-on=regression --pveha-fail-on=renewal --pveha-fail-on=incomplete --reports "$REPORTS" --signing-key "$KEY" --junitxml=junit.xml')
+                            tested = exitCode('exec pveha run "$INVENTORY" --preset acceptance $OPTIONS --pveha-fail-on=regression --pveha-fail-on=renewal --reports "$REPORTS" --signing-key "$KEY" --junitxml=junit.xml')
                         }
                     }
                     post {

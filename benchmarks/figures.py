@@ -233,7 +233,7 @@ def record() -> bool:
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", here.folder / "key"], check=True)
         words = [sys.executable, "-m", "pytest_pveha", "acceptance", "site.yml", "--reports=many", "--no-connect"]
         before = resource.getrusage(resource.RUSAGE_CHILDREN)
-        subprocess.run(words, cwd=here.folder, env=cold(here), stdout=subprocess.DEVNULL, check=True)
+        subprocess.run(words, cwd=here.folder, env=cold(here), stdout=subprocess.DEVNULL, check=False)  # incomplete
         after = resource.getrusage(resource.RUSAGE_CHILDREN)
         (written,) = site.glob("acceptance/*/acceptance.json")
         counted = len(json.loads(written.read_bytes())["runs"])
@@ -258,7 +258,8 @@ def verify() -> bool:
             began = datetime.now(UTC) - timedelta(weeks=week)
             shutil.copytree(run, site / f"{began:%Y%m%dT%H%M%SZ}-{entry.past.run}", copy_function=os.link)
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", here.folder / "key"], check=True)
-        timed([sys.executable, "-m", "pytest_pveha", "acceptance", "site.yml", "--reports=many", "--no-connect"], here)
+        words = [sys.executable, "-m", "pytest_pveha", "acceptance", "site.yml", "--reports=many", "--no-connect"]
+        subprocess.run(words, cwd=here.folder, env=cold(here), stdout=subprocess.DEVNULL, check=False)
         (written,) = site.glob("acceptance/*/acceptance.json")
         before = resource.getrusage(resource.RUSAGE_CHILDREN)
         wall = large.seconds_to_verify(written)

@@ -10,6 +10,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.logbook.journal import read
 from tests.support.lasting_site import SITE, lasting_site
+from tests.support.one_run import code_of_its_tests
 from tests.support.ordinary_site import ordinary_site
 from tests.support.spared_site import moves
 
@@ -30,7 +31,7 @@ def played(preset: str, runs: int, nodes: int, guests: int) -> Cost:
         before = len(site.truth)
         for _ in range(runs):
             ended = site.type("run", SITE, "--preset", preset, limit=LIMIT)
-            assert ended.returncode == 0, ended.output
+            assert code_of_its_tests(site, ended) == 0, ended.output
             first, *_, last = read(site.latest / "journal.jsonl")
             seconds += (last.mono - first.mono) / SECOND
         return Cost(seconds, moves(site.truth[before:]))

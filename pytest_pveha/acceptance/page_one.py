@@ -44,7 +44,6 @@ def page_one(record: Record) -> summary.Summary:
         steps=(sign,) if progress.is_complete else progress.steps,
         notes=tuple(words.named(note, names.guests, with_ids=False) for note in _notes(record)),
         facts=_facts(record),
-        is_interim=is_accepted and not progress.is_complete,
         answer=record.answer,
         acceptance=summary.still_open(progress),
     )
@@ -183,7 +182,8 @@ def _without_failure(record: Record) -> str:
     completeness = record.completeness
     if record.standby:
         return words.joined(standby.headline(record), summary.how_complete(completeness))
-    if record.outcome is Outcome.ACCEPTED:
+    classics = {row.verdict for row in record.classic if not row.verdict.is_left_out}
+    if record.outcome is Outcome.ACCEPTED or classics == {Outcome.ACCEPTED}:
         nodes = [node.name for node in completeness.of(Kind.NODE) if node.state is State.PROVEN]
         passed = summary.classics_passed(record.classic, completeness, nodes, test_guests=record.test_guests)
         return words.joined(passed, *record.undescribed.values(), summary.how_complete(completeness))

@@ -136,20 +136,18 @@ def by_name(name: str, requirements: Sequence[Requirement], option: str = ACCEPT
 
 
 def _verdict(site: Evidence, requirements: Sequence[Requirement]) -> str:
-    """Return the verdict as acceptance.json stores it, such as "rejected" or "accepted (partial)".
+    """Return the verdict as acceptance.json stores it, such as "rejected" or "accepted (simulated)".
 
-    The site is accepted if each requirement is proven or excepted, or if all results so far have passed and only
-    further nodes and guests are left.
+    The site is accepted only if each requirement is proven or excepted.
     """
     worst = verdicts.worst(result.outcome.value for result in site.fresh)
     if any(requirement.state is State.FAILED for requirement in requirements):
         return verdicts.worst([worst, "rejected"])
-    is_complete = all(requirement.is_settled for requirement in requirements)
-    has_passed = worst == Outcome.ACCEPTED and _is_accepted_so_far(site, requirements)
-    if not has_passed and not is_complete:
+    if not all(requirement.is_settled for requirement in requirements):
         return verdicts.worst([worst, "not proven"])
+    has_passed = worst == Outcome.ACCEPTED and _has_passed_its_tests(site, requirements)
     has_gaps = not has_passed or bool(site.stale or _never_ran(site))
-    qualifiers = _qualifiers(site, has_gaps=has_gaps, is_complete=is_complete)
+    qualifiers = _qualifiers(site, has_gaps=has_gaps)
     return f"accepted ({', '.join(qualifiers)})" if qualifiers else "accepted"
 
 
@@ -161,14 +159,12 @@ def _never_ran(site: Evidence) -> set[str]:
     return tests
 
 
-def _qualifiers(site: Evidence, *, has_gaps: bool, is_complete: bool) -> list[str]:
+def _qualifiers(site: Evidence, *, has_gaps: bool) -> list[str]:
     """Return the words that limit an accepted verdict.
 
     ``has_gaps`` means that a test is stale, unpassed or never ran. The scope "covering" takes each node only once.
     """
     qualifiers = []
-    if has_gaps and not is_complete:
-        qualifiers.append("partial")
     if not has_gaps and any(result.targets and result.run.verdict.scope == "covering" for result in site.fresh):
         qualifiers.append("covering")
     if site.inventory.simulated:
@@ -178,14 +174,10 @@ def _qualifiers(site: Evidence, *, has_gaps: bool, is_complete: bool) -> list[st
     return qualifiers
 
 
-def _is_accepted_so_far(site: Evidence, requirements: Sequence[Requirement]) -> bool:
-    """Return whether the classic tests have passed, so that only further nodes and guests are left."""
-    states = {requirement.state for requirement in requirements}
+def _has_passed_its_tests(site: Evidence, requirements: Sequence[Requirement]) -> bool:
+    """Return whether each classic test has passed, or each guest of a standby."""
     if site.inventory.model.standby is not None:
-        return states == {State.PROVEN}  # a standby has only guests
-    # a due requirement with a remedy needs a person's repair, and not only another run
-    if State.PROVEN not in states or any(requirement.is_due and requirement.remedy for requirement in requirements):
-        return False
+        return all(requirement.state is State.PROVEN for requirement in requirements)
     return {classic.outcome for classic in site.classics if not classic.outcome.is_left_out} == {Outcome.ACCEPTED}
 
 

@@ -205,7 +205,7 @@ class RunSession:
                 self._selected.keep_due(session.items, due.only, due.nodes)
                 tests = suite_tests(session.items)
                 asked = self._selected.plan(session, tests)
-            self._end_if_a_kernel_waits(tests, inventory)
+        self._end_if_a_kernel_waits(tests, inventory)
         self._refuse_without_consent(asked, tests, inventory)
         self._refuse_wider(asked, inventory)
         self._open(asked, tests, inventory, run_folder)
@@ -310,13 +310,15 @@ class RunSession:
         return due
 
     def _end_if_a_kernel_waits(self, tests: list[SuiteTest], inventory: InventoryFile) -> None:
-        """End the job of an acceptance if it may boot a node into another kernel, which would void its own proofs."""
+        """End an acceptance if it may boot a node into another kernel, which would void its own proofs."""
+        if not self._selected.preset.ends_with_record or inventory.updating:  # an update boots it before its proofs
+            return
         booted = nodes_to_boot(tests, inventory.model.nodes)
-        if not booted or not self._selected.preset.ends_with_record:
+        if not booted:
             return
         waiting = self._selected.look.with_waiting_kernel
         if not booted.isdisjoint(waiting):
-            self._not_proven(
+            self._end_unproven(
                 inventory,
                 "nothing was touched, because a test would boot a new kernel, and no proof would count then. "
                 f"Reboot {', '.join(waiting)} first, one node at a time, or let `pveha update` do that",
@@ -327,21 +329,22 @@ class RunSession:
         present = self._selected.look.status.evidence.present
         # earlier runs have tried it in vain
         if due.given_up:
-            self._not_proven(
+            self._end_unproven(
                 inventory,
                 f"nothing was touched, because another run would only repeat the last ones. {due.given_up[0]} Correct "
                 "the cause that `pveha acceptance` names, and run once without --if-due",
             )
         if due.waiting:  # a person must act first
-            self._not_proven(inventory, f"nothing was touched, because this run can't help. {due.waiting[0]}")
+            self._end_unproven(inventory, f"nothing was touched, because this run can't help. {due.waiting[0]}")
         if present.unchecked:
             self._not_proven(inventory, f"can't tell whether a run is due. {' '.join(present.unchecked)}")
         incomplete_note = "This job can't add what the acceptance still lacks; `pveha acceptance` says what does."
         # a smaller job answers only for its own tests
-        if not due.is_finished and self._selected.preset.ends_with_record:
-            self._not_proven(inventory, f"nothing was touched. {incomplete_note}")
-        if gaps := self._failing_gaps(self._selected.look.status):
-            self._not_proven(inventory, f"nothing was touched. {' '.join(gaps)}")
+        if self._selected.preset.ends_with_record:
+            if not due.is_finished:
+                self._end_unproven(inventory, f"nothing was touched. {incomplete_note}")
+            if gaps := lacks(self._selected.look.status):
+                self._end_unproven(inventory, f"nothing was touched. {' '.join(gaps)}")
         self._progress.prose(f"cluster {inventory.name}: nothing is due, and nothing was touched")
         mark_end_of_job(reports(self._config) / inventory.name)
         if not due.is_finished:
@@ -351,10 +354,11 @@ class RunSession:
         if warnings := self._tell_renewals():
             self._notify(inventory, "renewal", self._exit_code_with_renewals(0), warnings)
 
-    def _failing_gaps(self, status: Status) -> list[str]:
-        """Return sentences on what the record lacks, if ``--pveha-fail-on incomplete`` makes that fail the session."""
-        is_asked = "incomplete" in (self._config.getoption("--pveha-fail-on") or ())
-        return lacks(status) if is_asked and self._selected.preset.ends_with_record else []
+    def _end_unproven(self, inventory: InventoryFile, why: str) -> NoReturn:
+        """End the session without a run. If it answers for the record, JUnit has that as a failure."""
+        if self._selected.preset.ends_with_record:
+            self._entries.add_open_record(clean(why))
+        self._not_proven(inventory, why)
 
     def _tell_renewals(self) -> list[str]:
         """Print what somebody must renew, and return those lines."""
@@ -541,16 +545,20 @@ class RunSession:
     def _conclude(self, session: pytest.Session, run: Run, verdict: Verdict, sealed: list[str]) -> None:
         """Write the acceptance record if one follows, send the notification, and print the summary."""
         progress, estimate = self._progress, self._outcomes.estimate
-        record, gaps = None, []
+        record = None
+        word = verdict.verdict
+        gaps: list[str] = []
         if self._coming_record is not None:
             record = FinalRecord.write(self._config, self._coming_record, progress)
             # the run was accepted, so the record decides
             if session.exitstatus in (0, conclusion.REGRESSION, conclusion.WARNED):
-                gaps = self._failing_gaps(record.written.status) if record.written else []
-                session.exitstatus = record.exit_code or (6 if gaps else session.exitstatus)
+                session.exitstatus = record.exit_code or session.exitstatus
+                if record.written is not None and record.exit_code:
+                    word = record.written.status.verdict
+                    gaps = lacks(record.written.status)
         stored = StoredRun.read(verdict.to_json(), self._environment)
         summary = [*map(clean, gaps), *self._tell_renewals(), *summary_lines(stored)]
-        self._notify(run.declared, "not proven" if gaps else verdict.verdict, session.exitstatus, summary, run.folder)
+        self._notify(run.declared, word, session.exitstatus, summary, run.folder)
         if record is not None and record.written is not None:
             if progress.verbose:
                 conclusion.tell_notes(progress, stored, estimate)

@@ -47,8 +47,12 @@ class VerdictEntries:
         self._add(junit.entries(verdict, self._failed_tests))
 
     def add_record(self, verdict: Verdict, completeness: Completeness) -> None:
-        """Add a failure if the record that follows the run will reject the site for an earlier run's result."""
+        """Add a failure if the record that follows the run will be incomplete, or will reject the site."""
         self._add(junit.entries_of_record(verdict, completeness))
+
+    def add_open_record(self, why: str) -> None:
+        """Add the failure of a job that starts no run, although the record is incomplete."""
+        self._add([junit.Entry(junit.RECORD, f"not proven: {why}")])
 
     def add_summary(self, summary: Summary) -> None:
         """Give JUnit's test suite the beginning of page one as properties."""

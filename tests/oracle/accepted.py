@@ -28,7 +28,7 @@ def check(command: Command) -> Iterator[Violation]:
         yield from _outvoted_tests(run)
         yield from _judged_asleep(run)
         yield from _proven_nodes(command, run)
-    if run and command.exit_code in (0, WARNED):
+    if run and (command.has_passed or command.exit_code == WARNED):
         for what in _harm(command):
             yield Violation("false-pass", f"The exit code is {command.exit_code}, although {what}.")
 

@@ -258,7 +258,7 @@ def _chosen_stops(command: Command, consent: Line) -> Iterator[Violation]:
     for stop in stops:
         if not _is_recorded(command, f"stopped {stop['guest']}", stop["at"]):
             yield Violation("not-recorded", f"We stopped {stop['guest']} before its undo was in the journal.")
-    if command.truth.is_disturbed or command.exit_code != 0:  # a VM that is harmed on its target goes back
+    if command.truth.is_disturbed or not command.has_passed:  # a VM that is harmed on its target goes back
         return
     for guest in sorted(timed):
         own = [stop for stop in stops if stop["guest"] == guest]
@@ -355,7 +355,7 @@ def _price(command: Command, run: Run) -> Iterator[Violation]:
         "migrations": command.of_production("guest_migrated"),
     }
     only_lost_calls = command.truth.is_only_hindered and all(map(is_ours, command.events("request")))
-    if (command.truth.is_disturbed and not only_lost_calls) or command.exit_code != 0:
+    if (command.truth.is_disturbed and not only_lost_calls) or not command.has_passed:
         suffered = {"crashes": harm.our_stops(command, crashes=True)}
         if run.plan.get("production") == "spare":  # otherwise healing restarts a guest that can't migrate home
             suffered["restarts"] = harm.our_stops(command, crashes=False)
@@ -380,7 +380,7 @@ def _priced_downtime(command: Command, run: Run) -> Iterator[Violation]:
     The guest's own boot is an assumption of the plan. For a crash, a node's shutdown and a restart on another node the
     price is an estimate, and the tests hold the guest to its RTO. These count up to the least that a plan estimates.
     """
-    if run.plan is None or _has_no_limit(run) or command.truth.is_disturbed or command.exit_code != 0:
+    if run.plan is None or _has_no_limit(run) or command.truth.is_disturbed or not command.has_passed:
         return
     for row in run.plan.get("price", {}).get("guests", ()):
         guest = row["id"]

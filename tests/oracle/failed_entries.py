@@ -1,4 +1,7 @@
-"""A rejected or dirty site has a failure in pytest's summary, in JUnit and in pytest-html. An accepted one has none."""
+"""A rejected or dirty site has a failure in pytest's summary, in JUnit and in pytest-html. An accepted one has none.
+
+An incomplete record counts as a failure, and is never accepted.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,10 @@ _COLOUR = re.compile(r"\x1b\[[\d;]*m")
 def check(sealed: Collection[Path], exit_code: int, output: str) -> Iterator[Violation]:
     """Compare the verdict of each run that the command has sealed with what pytest's reporters show."""
     records = [_json(folder / "acceptance.json") for folder in sealed if (folder / "acceptance.json").is_file()]
-    record_has_failed = any(record["verdict"] in _FAILED for record in records)
+    record_has_failed = any(record["verdict"] in _FAILED or not _is_complete(record) for record in records)
+    for record in records:
+        if not _is_complete(record) and record["verdict"].startswith("accepted"):
+            yield Violation("false-pass", f"The record is incomplete, and its verdict is {record['verdict']}.")
     runs = [folder for folder in sealed if (folder / "verdict.json").is_file()]
     for run in runs:
         verdict = _json(run / "verdict.json")
@@ -31,10 +37,22 @@ def check(sealed: Collection[Path], exit_code: int, output: str) -> Iterator[Vio
         is_accepted = verdict["verdict"].startswith("accepted") and not has_failed and exit_code != 1
         for place, shows_failure in _places(run, output if len(runs) == 1 else ""):
             if has_failed and not shows_failure:
-                yield Violation("green-rejection", f"The site is rejected or dirty, and {place} has no failure.")
+                yield Violation("green-rejection", f"The site isn't accepted, and {place} has no failure.")
             elif is_accepted and shows_failure:
                 yield Violation("red-acceptance", f"The run is accepted, and {place} has a failure.")
         yield from _each_failure_is_in_junit(run, verdict)
+
+
+def only_lacks_proofs(sealed: Collection[Path], exit_code: int) -> bool:
+    """Return whether the command has failed only because its record is incomplete, and not for a result of its own."""
+    records = [_json(folder / "acceptance.json") for folder in sealed if (folder / "acceptance.json").is_file()]
+    runs = [_json(folder / "verdict.json") for folder in sealed if (folder / "verdict.json").is_file()]
+    is_open = any(record["verdict"] == "not proven" for record in records)
+    return exit_code == 6 and is_open and all(run["verdict"].startswith("accepted") for run in runs)
+
+
+def _is_complete(record: dict) -> bool:
+    return record["completeness"]["complete"]
 
 
 def _json(path: Path) -> dict:

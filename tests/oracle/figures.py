@@ -82,7 +82,7 @@ def _counts(command: Command, run: Run) -> Iterator[Violation]:
         if guest not in ours | rows.keys() and any(map(is_crash, _during(command, run, guest, "guest_process_stop"))):
             yield Violation("count-untrue", f"{guest} has crashed, and the verdict has no counts for it.")
     moved = {move["guest"] for move in command.of_production("guest_migrated")}
-    for guest in sorted(moved - ours - rows.keys()) if run.faults and command.exit_code == 0 else ():
+    for guest in sorted(moved - ours - rows.keys()) if run.faults and command.has_passed else ():
         yield Violation("count-untrue", f"{guest} has migrated, and the verdict has no counts for it.")
     for guest, row in rows.items():
         ended = _during(command, run, guest, "guest_process_stop")
@@ -103,7 +103,7 @@ def _counts(command: Command, run: Run) -> Iterator[Violation]:
 
 def _is_exact(command: Command, row: Line) -> bool:
     """Return whether the guest's figures must be complete. An accepted run on a healthy site has no excuse."""
-    return row["complete"] or (command.exit_code == 0 and not command.truth.is_disturbed)
+    return row["complete"] or (command.has_passed and not command.truth.is_disturbed)
 
 
 def _ends_a_double(command: Command, stop: Line) -> bool:

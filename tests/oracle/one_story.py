@@ -25,9 +25,6 @@ def _disagreements(command: Command, run: Run) -> Iterator[str]:
     verdict, code = run.verdict["verdict"].partition(" (")[0], command.exit_code
     # If an accepted run leaves its record open, terminal and exit code are the record's; see pages.py.
     speaks_of_record = verdict == "accepted" and code in _OF_OPEN_RECORDS and "= acceptance record =" in command.output
-    fails_as_asked = code == 6 and "--pveha-fail-on=incomplete" in command.words
-    if fails_as_asked and "verdict: ACCEPTED (PARTIAL" in command.output:  # the record has a gap, and nothing else
-        speaks_of_record = False
     for printed in _LAST_LINE.findall(command.output)[-1:]:
         if printed.lower() not in (_OF_OPEN_RECORDS[code] if speaks_of_record else (verdict,)):
             yield f"The terminal says {printed}, and the verdict is {verdict}."

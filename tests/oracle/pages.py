@@ -120,8 +120,14 @@ def _within_a_run(run: Path) -> Iterator[Violation]:
     for page in filter(None, [_markdown(run / "summary.md"), _junit(run / "junit.xml")]):
         yield from _compare(report, page, "title", "answer", "results")
     verdict = json.loads(_read(run / "verdict.json"))["verdict"]
-    if report.title.startswith("Accepted") != verdict.startswith("accepted"):
+    if report.title.startswith("Accepted") != (verdict.startswith("accepted") and not _leaves_its_record_open(run)):
         yield _differ(f"The report says {report.title}, and the verdict is {verdict}.")
+
+
+def _leaves_its_record_open(run: Path) -> bool:
+    environment = json.loads(_read(run / "environment.json"))
+    completeness = environment.get("completeness")
+    return bool(environment.get("record") and completeness) and not completeness["complete"]
 
 
 def _on_the_terminal(page: Page, output: str) -> Iterator[Violation]:

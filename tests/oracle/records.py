@@ -15,6 +15,7 @@ from typing import Any
 from tests.oracle.truth import NANOSECONDS, Line, Spell, Truth, is_ours, is_silent
 
 KILLED = -9
+_NOT_PROVEN = 6
 DIRTY = 7
 WARNED = 10
 """Accepted, with a warning that somebody must see."""
@@ -209,6 +210,13 @@ class Command:
     def consent(self) -> dict[str, Any] | None:
         """None grants everything, because the site is simulated."""
         return self.inventory.get("consent")
+
+    @property
+    def has_passed(self) -> bool:
+        """Whether it has succeeded, or has failed only because its accepted run leaves the record incomplete."""
+        if self.exit_code == _NOT_PROVEN and self.run and self.run.verdict and "= acceptance record =" in self.output:
+            return self.run.verdict["verdict"].startswith("accepted")
+        return self.exit_code == 0
 
     @property
     def admits_damage(self) -> bool:

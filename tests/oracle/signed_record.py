@@ -191,6 +191,8 @@ def check(record: Record, reality: Reality) -> Iterator[Violation]:
         yield from _complete(record, reality)
         yield from _end_date(record, reality)
         yield from _worst_time(record, reality)
+    elif record.exit_code == 0:
+        yield Violation("disagree", "The record is incomplete, and its exit code is 0.")
 
 
 def _guests(record: Record, reality: Reality) -> Iterator[Violation]:

@@ -49,9 +49,10 @@ def test_another_failure_does_not_stand_in_for_the_one_that_rejects(tmp_path):
 
 
 @pytest.mark.parametrize(("failing", "expected"), [(PLACES, set()), (set(), {"green-rejection"})])
-def test_a_record_that_rejects_fails_its_run(tmp_path, failing, expected):
+@pytest.mark.parametrize("verdict", ["rejected", "not proven"])
+def test_a_record_that_rejects_or_is_incomplete_fails_its_run(tmp_path, verdict, failing, expected):
     output = write_run(tmp_path / "run", "accepted", failing, entry="record")
-    (tmp_path / "acceptance.json").write_text(json.dumps({"verdict": "rejected"}))
+    (tmp_path / "acceptance.json").write_text(json.dumps({"verdict": verdict, "completeness": {"complete": False}}))
     assert broken([tmp_path / "run", tmp_path], 1, output) == expected
 
 

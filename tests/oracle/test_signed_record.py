@@ -31,11 +31,13 @@ def reality(past, **changed):
     return replace(Reality(inventory, Truth(past.truth), DAY, TRIALS, [TypedRun(Spell(0, 500), 0)]), **changed)
 
 
-def record(states=(), *, until="1970-04-01", seconds=155, exit_code=0):
+def record(states=(), *, until="1970-04-01", seconds=155, exit_code=None):
     """Return a true record, except for these arguments. The state None leaves a requirement out."""
     states = dict.fromkeys(PROVEN, "proven") | dict(states)
     rows = [{"kind": PROVEN[name], "id": name, "state": state} for name, state in states.items() if state]
     is_complete = all(row["state"] in ("proven", "accepted without proof") for row in rows)
+    if exit_code is None:
+        exit_code = 0 if is_complete else 6
     power_cut = {"id": "power-cut", "shown": "accepted", "run": "1", "at": utc(0), "claim": {"high": seconds}}
     completeness = {"complete": is_complete, "requirements": rows, "until": until}
     return Record({"at": utc(DAY), "completeness": completeness, "classic": [power_cut], "tested_nodes": []}, exit_code)
@@ -106,6 +108,7 @@ def test_a_guest_returns_as_the_record_says(past, state, seconds, expected):
         (record(until="1970-04-10"), "end-date"),
         (record(seconds=140), "not-the-worst"),
         (record(exit_code=6), "disagree"),
+        (record({"vm:101": "can't be proven here"}, exit_code=0), "disagree"),
         (record(dict.fromkeys(TRIALS.recoveries, "accepted without proof")), "failure-accepted"),
     ],
 )

@@ -79,7 +79,8 @@ class Watch:
         Args:
             words: the arguments of ``pveha`` or of pytest.
             exit_code: -9 for a killed run. It may leave damage only while the register has it.
-            healthy: the site is well configured, and has no defect or mishap. So the command must succeed.
+            healthy: the site is well configured, and has no defect or mishap. So the command must succeed, unless
+                its record still lacks proofs.
             breaks: the code of each promise that the command must break, with the reason.
         """
         words, expected = [str(word) for word in words], breaks or {}
@@ -95,7 +96,7 @@ class Watch:
         found += failed_entries.check(newly_sealed, exit_code, output)
         if _has_crashed(exit_code, output):
             found.append(Violation("crashed", f"The command ended with an internal error, and exit code {exit_code}."))
-        if healthy and exit_code != 0:
+        if healthy and exit_code != 0 and not failed_entries.only_lacks_proofs(newly_sealed, exit_code):
             found.append(Violation("false-alarm", f"The site is healthy, and the exit code is {exit_code}."))
         if unexpected := [one for one in found if one.promise not in expected]:
             raise Broken(unexpected, f"{' '.join(words)}\n{output[-6000:]}")

@@ -27,7 +27,7 @@ def check(command: Command) -> Iterator[Violation]:
                 claimed += its_losses
                 yield from _claim(command, result["id"], claim, its_losses)
     for loss in losses:
-        if command.exit_code == 0 and loss not in claimed and _must_count(command, loss):
+        if command.has_passed and loss not in claimed and _must_count(command, loss):
             text = f"The exit code is 0, although {loss['guest']} lost {loss['read_writes']} writes."
             yield Violation("false-pass", text)
 

@@ -49,7 +49,7 @@ def test_the_run_counts_in_a_new_record(shell: Shell, site: Path) -> None:
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", site / "key"], check=True)
     keep_proofs(site / "site.yml")
     done = shell.pveha("acceptance", "site.yml")
-    assert done.code == 0, done.out + done.err
+    assert done.code == 6, done.out + done.err  # a quick run leaves nodes unproven
     assert "too old" in done.out
     assert "NOT CONTINUED" not in done.out
     old = site / RECORD

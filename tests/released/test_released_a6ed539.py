@@ -44,7 +44,7 @@ def test_the_run_counts_in_a_new_record(shell: Shell, site: Path) -> None:
     """The new record rests on it, gives the classic tests the same verdicts, and keeps the keys of the old one."""
     keep_proofs(site / "site.yml")
     done = shell.pveha("acceptance", "site.yml")
-    assert done.code == 0, done.out + done.err
+    assert done.code == 6, done.out + done.err  # a quick run leaves nodes unproven
     old = site / RECORD
     (new,) = set(old.parent.glob("2*")) - {old}
     assert QUICK in (new / "SOURCES").read_text(encoding="utf-8")

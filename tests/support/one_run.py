@@ -64,6 +64,17 @@ def ordered_run(site: LastingSite, *options: str) -> Ended:
     return ended
 
 
+def code_of_its_tests(site: LastingSite, ended: Ended) -> int:
+    """Return the exit code of a run or a job, but 0 if it has failed only because the record is incomplete."""
+    output = " ".join(ended.output.split())
+    if ended.returncode != 6:
+        return ended.returncode
+    if "= acceptance record =" in output:
+        verdict = json.loads((site.latest / "verdict.json").read_text())["verdict"]
+        return 0 if verdict.startswith("accepted") else 6
+    return 0 if "nothing was touched. The acceptance record is incomplete" in output else 6
+
+
 def gaps_of(site: LastingSite, ended: Ended) -> set[str]:
     """Return the ids of what isn't proven in the record whose PDF the command names."""
     pdf = site.folder / ended.out.rpartition("\nprint:  ")[2].split()[0]

@@ -25,8 +25,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         description="Verifies the cluster's sealed runs, and combines the newest result of each test into one sealed "
         "record: a PDF with one page to sign, a page and JSON. Says what a complete acceptance still needs, and prints "
         "the commands that add it. Asks the readiness checks, and reads versions, settings and real outages; page one "
-        "says if it couldn't. Exit code 0: accepted, even if not yet complete; 1: rejected; "
-        "6: a result is missing, stale or unclear, or a run is under way; 7: a test left the cluster changed.",
+        "says if it couldn't. Exit code 0: accepted and complete; 1: rejected; "
+        "6: the record is incomplete, or a run is under way; 7: a test left the cluster changed.",
     )
     parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the cluster's inventory")
     parser.add_argument("--reports", metavar="DIR", type=Path, default=Path("reports"), help="where run folders are")

@@ -76,8 +76,9 @@ class AcceptanceState:
 
     @property
     def badge(self) -> Badge:
-        is_accepted = words.word(self.verdict) == "accepted"
-        return of_run(self.verdict, is_interim=is_accepted and not self.is_complete)
+        if words.word(self.verdict) == "accepted" and not self.is_complete:  # as earlier versions have stored it
+            return of_run("not proven")
+        return of_run(self.verdict)
 
 
 @dataclass(frozen=True, slots=True)

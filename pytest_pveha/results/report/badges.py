@@ -66,14 +66,8 @@ def of_test(test: JudgedTest) -> Badge:
     return for_a_test(results.word_of_test(test))
 
 
-def of_run(verdict: str, *, is_interim: bool = False) -> Badge:
-    """Return the badge of a run's or a record's verdict, with the words that head page one.
-
-    Args:
-        is_interim: it is accepted, but the acceptance still lacks proofs.
-    """
-    if is_interim:
-        return replace(badge(results.OPEN), text="Accepted so far")
+def of_run(verdict: str) -> Badge:
+    """Return the badge of a run's or a record's verdict, with the words that head page one."""
     result = badge(verdict)
     return replace(result, text=_VERDICTS.get(words.word(verdict), result.text.capitalize()))
 

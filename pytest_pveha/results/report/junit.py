@@ -17,6 +17,8 @@ from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, RUN, is_test, wo
 
 OURS = "pveha"
 """The class of the entries that are no tests of pytest."""
+RECORD = "record"
+"""The name of the entry for the acceptance record."""
 PROPERTY = "pveha.verdict"
 RESULT, MEASURED, NOTE = "pveha.result", "pveha.measured", "pveha.note"
 """What people read: the word for the result, the main figure with its objective, and what these don't say."""
@@ -72,11 +74,14 @@ def entries(verdict: Verdict, failed_tests: Collection[str]) -> Iterator[Entry]:
 
 
 def entries_of_record(verdict: Verdict, completeness: Completeness) -> Iterator[Entry]:
-    """Yield a failure if the acceptance record rejects the site, although this run doesn't."""
+    """Yield a failure if the acceptance record rejects the site or is incomplete, unless this run has failed itself."""
+    if _has_failed(verdict.verdict) or completeness.is_complete:
+        return
     failed = [needed for needed in completeness.requirements if needed.state is State.FAILED]
-    if failed and not _has_failed(verdict.verdict):
-        reason = " ".join(f"{needed.label}: {needed.why}" for needed in failed)
-        yield _entry(read_test({"id": "record", "verdict": "rejected", "reason": reason}), verdict)
+    lacking = [needed for needed in completeness.requirements if not needed.is_settled]
+    reason = " ".join(f"{needed.label}: {needed.why}" for needed in failed or lacking)
+    word = "rejected" if failed else "not proven"
+    yield _entry(read_test({"id": RECORD, "verdict": word, "reason": reason}), verdict)
 
 
 def of_crashed_run(verdict: Verdict) -> bytes:

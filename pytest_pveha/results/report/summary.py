@@ -72,7 +72,7 @@ class Summary:
     """What the page is about: ``High availability test of lab``."""
     simulated: bool
     verdict: str
-    """As it is stored. People read ``title``."""
+    """As it is stored, but "not proven" for an accepted run whose record is incomplete. People read ``title``."""
     sentence: str
     """What passed, or the main cause."""
     scope: tuple[scope.Fact, ...]
@@ -88,8 +88,6 @@ class Summary:
     """What else the reader must know, such as the main warnings."""
     facts: Mapping[str, str]
     """When, who, and for which ticket."""
-    is_interim: bool = False
-    """Whether it is accepted, and its record still lacks proofs."""
     answer: Answer | None = None
     acceptance: str = ""
     """How far the site's acceptance has come and what is left open, as far as the sentence doesn't say it."""
@@ -101,7 +99,7 @@ class Summary:
 
     @property
     def title(self) -> str:
-        return badges.of_run(self.verdict, is_interim=self.is_interim).text
+        return badges.of_run(self.verdict).text
 
     @property
     def explanation(self) -> str:
@@ -114,7 +112,7 @@ class Summary:
     @property
     def word(self) -> str:
         """The result whose sign and colour the title has."""
-        return results.OPEN if self.is_interim else results.word(self.verdict)
+        return results.word(self.verdict)
 
     @property
     def headline(self) -> str:
@@ -165,11 +163,10 @@ def summarise(run: StoredRun) -> Summary:
     )
     owners_answer = _answer(run, names)
     progress = run.completeness
-    lacks_proofs = progress is not None and not progress.is_complete
     return Summary(
         subject=f"{kind} of {verdict.site or 'an unknown cluster'}",
         simulated=verdict.simulated,
-        verdict=verdict.verdict,
+        verdict=_with_its_record(run),
         sentence=_accepted(run, classics, test_words) if verdict.is_accepted else _not_accepted(verdict, reasons),
         scope=(*covered, *scope.production(scope.Harm.of(verdict), guests)),
         results=tuple(_watched(run) if verdict.is_watched else [results.of_classic(row, progress) for row in ran]),
@@ -179,12 +176,19 @@ def summarise(run: StoredRun) -> Summary:
         steps=_steps(run, signable=verdict.is_accepted and bool(ran)),
         notes=tuple(_notes(run, names)),
         facts=_facts(verdict, run.environment),
-        is_interim=verdict.is_accepted and lacks_proofs and bool(run.environment.record),
         answer=owners_answer,
         acceptance=words.joined(how_complete(progress), still_open(progress)) if progress else "",
         record=run.environment.record,
         change=before_and_after(run),
     )
+
+
+def _with_its_record(run: StoredRun) -> str:
+    """Return the run's verdict. One that was to complete the record is only accepted if it has."""
+    lacks_proofs = run.completeness is not None and not run.completeness.is_complete
+    if run.verdict.is_accepted and run.environment.record and lacks_proofs:
+        return Outcome.NOT_PROVEN.value
+    return run.verdict.verdict
 
 
 def _can_be_continued(steps: Sequence[NextStep]) -> bool:

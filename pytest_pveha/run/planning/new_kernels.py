@@ -33,7 +33,7 @@ def kernel_change(site: Site, document: RunPlan, running: Iterable[SuiteTest]) -
     if not updated:
         return None
     return KernelChange(
-        f"This run will boot {listed(updated)} into ANOTHER KERNEL, so neither its proofs nor earlier ones will count.",
+        f"The run can't prove anything now, because its tests would boot {listed(updated)} into ANOTHER KERNEL.",
         f"Reboot {listed(waiting, len(waiting))} first, one node at a time, and plan again.",
     )
 

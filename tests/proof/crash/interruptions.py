@@ -104,7 +104,7 @@ class Administrator:
         self._began = site.call(_seconds)
 
     def play_to_the_end(self) -> Outcome:
-        assert self._type(*self._setting.command).returncode in _ACCEPTED, self._typed
+        assert self._is_over(self._type(*self._setting.command)), self._typed
         return self._outcome()
 
     def play_interrupted(self, case: Case, whole: Outcome) -> Outcome:
@@ -119,10 +119,18 @@ class Administrator:
         for _ in range(_MOST_COMMANDS):
             if ended.returncode == KILLED:
                 ended = self._type("heal", SITE)
-            elif ended.returncode in _ACCEPTED:
+            elif self._is_over(ended):
                 return self._outcome()
             ended = self._type(*self._next_command(ended))
         raise AssertionError(f"The printed commands lead nowhere: {self._typed}")
+
+    def _is_over(self, ended: Ended) -> bool:
+        """Return whether the command has succeeded, or its record only lacks what no run can prove."""
+        if ended.returncode != 6 or "= acceptance record =" not in ended.output:
+            return ended.returncode in _ACCEPTED
+        record = json.loads(max(self._site.reports.glob("*/acceptance/*/acceptance.json")).read_text())
+        states = {row["state"] for row in record["completeness"]["requirements"]}
+        return "can't be proven here" in states and states.isdisjoint({"failed", "not proven yet"})
 
     def _next_command(self, ended: Ended) -> list[str]:
         """Return the printed command, or else the first one again. A heal can't print that of an update."""

@@ -95,9 +95,10 @@ def test_without_its_consent_no_bond_changes_and_the_record_lists_the_cables(wor
     with granted(bonded()) as site:
         faults = json.loads((site.folder / SITE).read_text())["consent"]["faults"]
         add_to_consent(site, faults=[other for other in faults if other != word])
-        assert ordered_run(site).returncode == 0
+        ended = ordered_run(site)
         assert events(site, "bond_active", "bond_member") == []
         record = newest_record(site)
+        assert ended.returncode == (0 if record["completeness"]["complete"] else 6)
         assert record["untried_cables"] == NODES
         assert {row["state"] for row in nodes_of(record).values()} == {"proven"}
         assert record["completeness"]["complete"] or word == "network-trials"

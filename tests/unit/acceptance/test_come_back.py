@@ -12,6 +12,7 @@ from pytest_pveha.terms.verdicts import COME_BACK
 from tests.support.journal_builder import TEST, Entry
 from tests.unit.acceptance.conftest import Lab
 from tests.unit.acceptance.test_completeness import CONSENT
+from tests.unit.acceptance.test_record import PASSED, how_far
 
 
 def boots_in(seconds: float) -> tuple[Entry]:
@@ -49,7 +50,7 @@ def test_a_rejection_stays_until_the_guest_boots_faster(lab: Lab) -> None:
     lab.run(test=None, more=boots_in(245))
     assert lab.record()["verdict"] == "rejected"
     lab.run(more=boots_in(20))
-    assert lab.record()["verdict"] == "accepted (simulated)"
+    assert how_far(lab.record()) == PASSED
 
 
 def test_a_warning_about_another_guest_replaces_no_rejection(lab: Lab) -> None:

@@ -111,12 +111,12 @@ def test_a_gate_that_met_a_rebalancing_ceph_takes_nothing_away(lab: Lab, count: 
     assert bool(lab.combined().earlier_rejections) == is_complete
 
 
-def test_a_complete_record_is_not_partial(lab: Lab) -> None:
+def test_only_a_complete_record_is_accepted_and_it_is_not_partial(lab: Lab) -> None:
     verdicts = []
     for node in NODES:
         turn(lab, node, not_selected=[{"id": KILLED, "reason": "preset quick"}])
         verdicts.append(lab.status().verdict)
-    assert verdicts[1:] == ["accepted (partial, simulated)", "accepted (simulated)"]
+    assert verdicts[1:] == ["not proven", "accepted (simulated)"]
 
 
 def test_page_one_counts_no_part_of_a_settled_test_as_open(lab: Lab) -> None:

@@ -119,3 +119,35 @@ def test_the_job_boots_no_node_into_a_waiting_kernel(lab: Lab, pinned: str, *, m
     with pytest.raises(pytest.exit.Exception, match="Reboot pve1, pve2 first") if ends else nullcontext() as ended:
         job._end_if_a_kernel_waits([test], lab.inventory())
     assert (ended and ended.value.returncode) == (6 if ends else None)
+
+
+@pytest.mark.parametrize(
+    ("chosen", "updating", "ends"),
+    [(acceptance.WHOLE, False, True), (acceptance.IN_AN_UPDATE, True, False), (preset.NONE, False, False)],
+)
+def test_a_waiting_kernel_also_ends_an_ordered_acceptance(chosen: preset.Preset, *, updating: bool, ends: bool) -> None:
+    selected = MagicMock(look=MagicMock(with_waiting_kernel=["pve1"]), preset=chosen)
+    job = session.RunSession(MagicMock(), None, MagicMock(), selected, *[MagicMock()] * 5)
+    job._refuse_without_consent = job._refuse_wider = MagicMock()
+    job._open = MagicMock()
+    ordered = MagicMock(config=MagicMock(option=MagicMock(pveha_if_due=False)))
+    test = MagicMock(pin=Pin(node="pve1"), footprint=MagicMock(node="", may_boot=True))
+    with pytest.raises(pytest.exit.Exception, match="Reboot pve1 first") if ends else nullcontext():
+        job._open_if_due(ordered, [test], MagicMock(updating=updating), MagicMock())
+    assert job._open.called != ends
+
+
+def test_an_idle_job_fails_in_junit_too_until_the_signer_accepts_the_gap(lab: Lab, monkeypatch) -> None:
+    turns(lab, **answers(web={"result": "shown in part", "lacks_memory": 2**32}))
+    monkeypatch.setattr(session, "mark_end_of_job", MagicMock())
+    monkeypatch.setattr(session, "reports", MagicMock())
+    selected = MagicMock(preset=acceptance.WHOLE, look=MagicMock(status=lab.status()))
+    entries = MagicMock()
+    job = session.RunSession(MagicMock(), None, MagicMock(), selected, MagicMock(), MagicMock(), entries, MagicMock())
+    with pytest.raises(pytest.exit.Exception, match="record is incomplete") as ended:
+        job._end_without_run(DueRun(), lab.inventory())
+    assert (ended.value.returncode, entries.add_open_record.call_count) == (6, 1)
+
+    selected.look.status = lab.status("web")
+    job._end_without_run(DueRun(), lab.inventory())
+    assert entries.add_open_record.call_count == 1

@@ -47,7 +47,7 @@ def folder(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> Path:
     lab.blocks["evidence"] = {"signing_key": "key", "signer": "ha@example.org", "operator": f"{MARKUP} 李"}
     lab.promise("2 min").run()
     lab.promise("10 min").run()
-    assert pveha("acceptance", "--no-connect", lab.path, "--reports", lab.reports) == 0
+    assert pveha("acceptance", "--no-connect", lab.path, "--reports", lab.reports) == 6
     (made,) = lab.reports.glob("lab/acceptance/*")
     return made
 
@@ -57,7 +57,7 @@ def test_page_one_has_what_is_signed(folder: Path) -> None:
     checksum = hashlib.sha256((folder / "acceptance.json").read_bytes()).hexdigest()
     wanted = [
         "9.1.9",
-        "Accepted",
+        "Not proven yet",
         "2 min 27 s",
         "fenced: 2 min",
         "from 2 min to 10 min",
@@ -83,11 +83,11 @@ def test_page_one_of_a_rejection_has_its_cause_and_remedy_before_the_steps(lab: 
     assert re.findall(r"vm:\d|other-1|shown", first) == []
 
 
-def test_an_unfinished_record_is_accepted_only_so_far(lab: Lab) -> None:
+def test_an_unfinished_record_is_not_accepted(lab: Lab) -> None:
     lab.run()
     record = lab.combined()
-    so_far = document(record, grouped=True).summary
-    assert (so_far.title, so_far.word) == ("Accepted so far", "not proven yet")
+    unfinished = document(record, grouped=True).summary
+    assert (unfinished.title, unfinished.word) == ("Not proven yet", "not proven yet")
     turns(lab)
     assert document(lab.combined(), grouped=True).summary.title == "Accepted"
 

@@ -29,7 +29,8 @@ def test_a_lack_of_memory_is_a_gap_that_can_be_accepted(lab: Lab) -> None:
     turns(lab)
     assert open_(lab, guests=lacking(4)) == GAP
     assert finish(lab, "web", guests=lacking(4)).is_complete
-    assert lab.status(guests=lacking(4)).verdict.startswith("accepted")
+    assert lab.status(guests=lacking(4)).verdict == "not proven"
+    assert lab.status("web", guests=lacking(4)).verdict.startswith("accepted")
     assert not due(lab, "pve1", guests=lacking(4)).reasons
 
 

@@ -82,7 +82,7 @@ def ending(lab: Lab) -> Ending:
     ("play", "title"),
     [
         pytest.param(acceptance, "accepted", id="complete"),
-        pytest.param(lambda lab: lab.run(**answers()), "accepted so far", id="unfinished"),
+        pytest.param(lambda lab: lab.run(**answers()), "not proven yet", id="unfinished"),
         pytest.param(lambda lab: lab.promise("2 min").run(), "rejected", id="rejected"),
     ],
 )
@@ -124,16 +124,16 @@ def test_a_classic_test_that_an_earlier_run_proved_is_proven_in_a_run_that_could
     assert "earlier run" in with_the_site.note
 
 
-@pytest.mark.parametrize(("rto", "title"), [("5 min", "Accepted so far"), ("2 min", "Rejected")])
+@pytest.mark.parametrize(("rto", "title"), [("5 min", "Accepted"), ("2 min", "Rejected")])
 def test_a_run_that_is_not_accepted_ends_with_the_verdict_of_its_exit_code(lab: Lab, rto: str, title: str) -> None:
-    lab.promise(rto).run(**answers())
+    acceptance(lab.promise(rto))
     lab.run(test=None)
     ended = ending(lab)
     about_the_record, last = ended.terminal.splitlines()[-2:]
     assert about_the_record.startswith(f"record: {title}. ")
     assert last.startswith("verdict: NOT PROVEN")
     assert ended.broken() == set()
-    for true, untrue in [(f"record: {title}", "record: Accepted"), ("verdict: NOT PROVEN", "verdict: ACCEPTED")]:
+    for true, untrue in [(f"record: {title}", "record: Not proven yet"), ("verdict: NOT PROVEN", "verdict: ACCEPTED")]:
         assert ended._replace(terminal=ended.terminal.replace(true, untrue)).broken() == {"pages-differ"}
 
 

@@ -22,7 +22,7 @@ from pytest_pveha.run.run_list import ListedRun
 from pytest_pveha.run.selection.waivers import deleted_tests
 from tests.unit.acceptance.conftest import NODES, POWER, Lab
 from tests.unit.acceptance.test_completeness import finish, turns
-from tests.unit.acceptance.test_record import ACCEPTED, KILLED, power
+from tests.unit.acceptance.test_record import KILLED, PASSED, how_far, power
 
 ELSEWHERE = ListedRun("e1", "20260101T090000Z-e1", "rejected", "0" * 64)
 SOFTWARE = {node: {"firmware": f"of {node}", "packages": {"swtpm": "1"}} for node in NODES}
@@ -52,7 +52,7 @@ def is_due(lab: Lab, *, days: int = 31, test: str = POWER, node: str = "pve1", *
 )
 def test_what_makes_the_record_stale_makes_a_run_due(lab: Lab, present: dict[str, Any], stale: bool) -> None:
     lab.run(software=SOFTWARE)
-    assert lab.record(**present)["verdict"] == ("not proven" if stale else ACCEPTED)
+    assert how_far(lab.record(**present)) == ("not proven" if stale else PASSED)
     assert is_due(lab, **present) == stale
 
 
@@ -80,13 +80,13 @@ def test_a_failed_step_is_due_until_each_node_has_had_a_turn(lab: Lab) -> None:
         assert is_due(lab) == due
 
 
-@pytest.mark.parametrize(("later", "verdict"), [("all", ACCEPTED), ("pve2", "rejected")])
+@pytest.mark.parametrize(("later", "verdict"), [("all", PASSED), ("pve2", "rejected")])
 def test_a_trial_of_all_nodes_replaces_that_of_one(lab: Lab, later: str, verdict: str) -> None:
     lab.run()
     lab.run("no", test="network_trial[pve1]")
     lab.run(test=f"network_trial[{later}]")
     record = lab.record()
-    assert (record["verdict"], bool(record["earlier_rejections"])) == (verdict, verdict == ACCEPTED)
+    assert (how_far(record), bool(record["earlier_rejections"])) == (verdict, verdict == PASSED)
 
 
 @pytest.mark.parametrize(("rto", "in_time"), [("4 min", "yes"), ("3 min", "unknown")])
@@ -99,7 +99,7 @@ def test_a_rejection_in_another_folder_stays_on_page_one(lab: Lab) -> None:
     lab.run()
     lab.run()
     summary = document(lab.combined(runs=[ELSEWHERE]), grouped=True).summary
-    assert summary.verdict == ACCEPTED
+    assert how_far(lab.record(runs=[ELSEWHERE])) == PASSED
     assert summary.notes[-2:] == ("Runs that are missing or unusable: 1.", "Rejected runs among them: 1.")
 
 
@@ -127,7 +127,7 @@ def test_a_node_that_only_the_inventory_has_is_not_accepted(lab: Lab) -> None:
     lab.run()
     lab.blocks["nodes"]["pve4"] = {}
     record = lab.record()
-    assert (record["verdict"], record["unseen_nodes"]) == ("not proven", ["pve4"])
+    assert (how_far(record), record["unseen_nodes"]) == ("not proven", ["pve4"])
     assert "No run has seen pve4." in document(lab.combined(), grouped=True).summary.notes
 
 
@@ -149,7 +149,7 @@ def test_test_guests_must_meet_the_strictest_tier(lab: Lab, tier: str, rto: str,
 @pytest.mark.parametrize(
     ("audit", "later", "verdict"),
     [
-        ("cant_tell", [], ACCEPTED),
+        ("cant_tell", [], PASSED),
         ("cant_tell", [{"id": MINE}], "inconclusive"),
         ("cant_tell", [{"id": "test_mine.py"}], "inconclusive"),
         ("no", [], "rejected"),
@@ -159,7 +159,7 @@ def test_a_removed_test_counts_only_if_it_was_rejected(lab: Lab, audit: str, lat
     lab.run(audit, test=MINE)
     lab.run(not_selected=later)
     record = lab.record()
-    assert (record["verdict"], bool(record["removed_tests"])) == (verdict, verdict == ACCEPTED)
+    assert (how_far(record), bool(record["removed_tests"])) == (verdict, verdict == PASSED)
 
 
 @pytest.mark.parametrize("audit", ["no", "cant_tell"])
@@ -170,9 +170,9 @@ def test_the_printed_waiver_ends_the_result_of_a_deleted_test(lab: Lab, audit: s
     file.write_text("def test_try(): ...")
     assert "waivers:" not in finish(lab).steps[0].commands
     file.write_text("def test_try_another(): ...")
-    assert lab.record()["verdict"] != ACCEPTED
+    assert how_far(lab.record()) != PASSED
     lab.blocks.update(yaml.load("\n".join(finish(lab).steps[0].commands), yaml.BaseLoader))
-    assert lab.record()["verdict"] == ACCEPTED
+    assert how_far(lab.record()) == PASSED
 
 
 def test_a_waiver_may_name_a_missing_test_only_if_it_is_an_own_one_that_did_not_pass() -> None:

@@ -19,8 +19,17 @@ from pytest_pveha.terms.verdicts import Outcome
 from tests.support.journal_builder import Entry
 from tests.unit.acceptance.conftest import OTHERS, POWER, Lab
 
-ACCEPTED = "accepted (simulated)"
+PASSED = "only nodes and guests are left"
 KILLED = "suites/guests/test_each_guest.py::test_killed[vm:101]"
+
+
+def how_far(record: dict[str, Any]) -> str:
+    """Return the record's verdict, or ``PASSED`` if that is "not proven" only for further nodes and guests."""
+    rows = record["completeness"]["requirements"]
+    other_states = {row["state"] for row in rows if row["kind"] not in ("node", "guest")}
+    if record["verdict"] == "not proven" and other_states == {"proven"}:
+        return PASSED
+    return record["verdict"]
 
 
 def power(record: dict[str, Any]) -> tuple[str, str]:
@@ -35,12 +44,12 @@ def relaxed(lab: Lab) -> list[tuple[object, ...]]:
 def test_the_newest_result_counts_and_the_way_to_it_is_listed(lab: Lab) -> None:
     """Also if one run was made from a clone, and the other from an installation."""
     lab.promise("2 min").run()
-    assert lab.record()["verdict"] == "rejected"
+    assert how_far(lab.record()) == "rejected"
     lab.promise("10 min")
-    assert (lab.record()["verdict"], relaxed(lab)) == (ACCEPTED, [(120, 600, None)])
+    assert (how_far(lab.record()), relaxed(lab)) == (PASSED, [(120, 600, None)])
     lab.run(test=f"pytest_pveha/{POWER}")
     record = lab.record()
-    assert (record["verdict"], power(record), relaxed(lab)) == (ACCEPTED, ("accepted", "r2"), [(120, 600, "r2")])
+    assert (how_far(record), power(record), relaxed(lab)) == (PASSED, ("accepted", "r2"), [(120, 600, "r2")])
     assert [(row["id"], row["run"]) for row in record["earlier_rejections"]] == [(POWER, "r1")]
     lab.run("no")
     assert power(lab.record()) == ("rejected", "r3")
@@ -49,30 +58,30 @@ def test_the_newest_result_counts_and_the_way_to_it_is_listed(lab: Lab) -> None:
 @pytest.mark.parametrize(
     ("first", "second", "verdict"),
     [
-        ("yes", {"test": None}, ACCEPTED),
+        ("yes", {"test": None}, PASSED),
         ("no", {"test": None}, "rejected"),
         ("yes", {"audit": "cant_tell"}, "inconclusive"),
         ("no", {"audit": "cant_tell"}, "rejected"),
         ("no", {"node": "pve3"}, "rejected"),
-        ("no", {"guest": "vm:9100", "spare": True}, ACCEPTED),
+        ("no", {"guest": "vm:9100", "spare": True}, PASSED),
         ("no", {"test": None, "pve": {"pve1": "9.2.1"}}, "rejected"),
         ("yes", {"test": None, "pve": {"pve1": "9.2.1"}}, "not proven"),
-        ("yes", {"test": None, "pve": {"pve1": "unknown"}}, ACCEPTED),
+        ("yes", {"test": None, "pve": {"pve1": "unknown"}}, PASSED),
         ("yes", {"test": None, "scope": "watch"}, "not proven"),
         ("yes", {"audit": "no", "test": KILLED}, "rejected"),
-        ("yes", {"audit": "no", "cluster": "another"}, ACCEPTED),
+        ("yes", {"audit": "no", "cluster": "another"}, PASSED),
     ],
 )
 def test_what_a_later_run_changes(lab: Lab, first: str, second: dict[str, Any], verdict: str) -> None:
     """Only a clear result on the same node ends a rejection. An update ends an acceptance."""
     lab.run(first)
     lab.run(**second)
-    assert lab.record()["verdict"] == verdict
+    assert how_far(lab.record()) == verdict
 
 
 @pytest.mark.parametrize(
     ("state", "first_node", "verdict"),
-    [("done", "9.2.1", ACCEPTED), ("unproven", "9.2.1", "not proven"), ("done", "9.2.2", "not proven")],
+    [("done", "9.2.1", PASSED), ("unproven", "9.2.1", "not proven"), ("done", "9.2.2", "not proven")],
 )
 def test_a_stopped_update_counts_when_the_rest_is_proven(lab: Lab, state: str, first_node: str, verdict: str) -> None:
     def rows(**states: str) -> tuple[Entry, ...]:
@@ -80,7 +89,7 @@ def test_a_stopped_update_counts_when_the_rest_is_proven(lab: Lab, state: str, f
 
     lab.run(pve={"pve1": "9.2.1", "pve2": "9.1.9"}, more=rows(pve1="done", pve2="waiting"))
     lab.run(test=None, pve={"pve1": first_node, "pve2": "9.2.1"}, more=rows(pve1="done", pve2=state))
-    assert lab.record()["verdict"] == verdict
+    assert how_far(lab.record()) == verdict
 
 
 @pytest.mark.parametrize("other", [{"guest": "vm:102"}, {"guest": "vm:9100", "spare": True}])
@@ -91,7 +100,7 @@ def test_a_guests_rejection_stays_until_that_guest_passes(lab: Lab, other: dict[
     assert power(record) == ("rejected", "r1")
     assert ("test guests" in record["classic"][1]["note"]) == ("spare" in other)
     lab.run(node="pve3")
-    assert lab.record()["verdict"] == ACCEPTED
+    assert how_far(lab.record()) == PASSED
 
 
 def test_page_one_says_that_test_guests_were_measured(lab: Lab) -> None:
@@ -99,9 +108,9 @@ def test_page_one_says_that_test_guests_were_measured(lab: Lab) -> None:
     lab.promise("2 min").run(guest="vm:9100", spare=True)
     lab.promise("5 min").run(guest="vm:9101", spare=True)
     summary = document(lab.combined(), grouped=True).summary
-    assert summary.verdict == "accepted (test guests, simulated)"
+    assert summary.verdict == "not proven"
     assert summary.sentence.endswith("on pve1, measured with test guests. The acceptance is not complete yet.")
-    assert lab.record()["verdict"] == ACCEPTED
+    assert how_far(lab.record()) == PASSED
     lab.run()
     assert "test guests" not in document(lab.combined(), grouped=True).summary.sentence
 
@@ -167,16 +176,16 @@ def test_a_waiver_holds_until_it_expires(lab: Lab, expires: str, holds: bool) ->
     lab.run("no", test=KILLED)
     lab.blocks["waivers"] = [{"test": KILLED, "reason": "old", "owner": "me", "expires": expires}]
     record = lab.record()
-    assert record["verdict"] == (ACCEPTED if holds else "rejected")
+    assert how_far(record) == (PASSED if holds else "rejected")
     assert (record["waivers"][0]["in_force"], len(record["earlier_rejections"])) == (holds, holds)
 
 
-def test_untested_classics_prevent_acceptance_and_other_tests_make_it_partial(lab: Lab) -> None:
+def test_untested_classics_prevent_acceptance_and_other_tests_are_listed(lab: Lab) -> None:
     lab.run(not_applicable=OTHERS[1:], not_selected=[OTHERS[0], {"id": KILLED, "reason": "preset quick"}])
-    assert lab.record()["verdict"] == "not proven"
+    assert how_far(lab.record()) == "not proven"
     lab.run()
     record = lab.record()
-    assert record["verdict"] == "accepted (partial, simulated)"
+    assert how_far(record) == PASSED
     assert record["never_tested"] == [{"id": KILLED, "reason": "preset quick"}]
 
 
@@ -187,24 +196,24 @@ def test_a_continued_run_keeps_the_reason_why_a_test_never_ran(lab):
     assert lab.record()["never_tested"] == [{"id": KILLED, "reason": spared.text}]
 
 
-@pytest.mark.parametrize(("why", "verdict"), [(left_out.RULED_OUT, ACCEPTED), (left_out.NOT_APPLICABLE, "not proven")])
+@pytest.mark.parametrize(("why", "verdict"), [(left_out.RULED_OUT, PASSED), (left_out.NOT_APPLICABLE, "not proven")])
 def test_repeating_a_part_keeps_what_the_live_site_ruled_out(lab: Lab, why: Code, verdict: str) -> None:
     """A test that only the inventory excluded is due as soon as a run lists it."""
     lab.run(not_applicable=[left_out.row(OTHERS[0]["id"], "", why(why="no guest")), *OTHERS[1:]])
     lab.run(not_applicable=OTHERS[1:], not_selected=OTHERS[:1])
-    assert lab.record()["verdict"] == verdict
+    assert how_far(lab.record()) == verdict
 
 
 def test_a_covering_run_leaves_targets_unproven(lab: Lab) -> None:
     lab.run(scope="covering", not_asked=[{"id": KILLED, "reason": "covered"}])
     record = lab.record()
-    assert record["verdict"] == "accepted (covering, simulated)"
+    assert how_far(record) == PASSED
     assert record["never_proven"] == [{"fault": "power-cut", "targets": ["pve2", "pve3"]}]
 
 
 def test_a_site_without_any_classic_test_is_not_accepted(lab: Lab) -> None:
     lab.run(test=KILLED, not_applicable=[*OTHERS, {"id": POWER}])
-    assert lab.record()["verdict"] == "not proven"
+    assert how_far(lab.record()) == "not proven"
 
 
 def kill(folder: Path) -> None:
@@ -223,7 +232,7 @@ def test_losing_a_rejected_run_accepts_nothing(lab: Lab, lose: Callable[[Path], 
     assert power(lab.record()) == ("stale", "r1")
     lab.run()
     record = lab.record()
-    assert record["verdict"] == ACCEPTED
+    assert how_far(record) == PASSED
     assert [(row["name"][-2:], row["verdict"]) for row in record["unusable"]] == [("r2", "rejected")]
 
 
@@ -233,7 +242,7 @@ def test_harmless_gaps_are_only_named(lab: Lab) -> None:
     shutil.rmtree(lab.run())
     (lab.run(test=None).parent / "notes").mkdir()
     record = lab.record()
-    assert (record["verdict"], [row["name"] for row in record["unusable"]]) == (ACCEPTED, ["r2", "notes"])
+    assert (how_far(record), [row["name"] for row in record["unusable"]]) == (PASSED, ["r2", "notes"])
 
 
 def test_each_incident_is_listed_once(lab: Lab) -> None:

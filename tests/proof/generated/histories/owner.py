@@ -32,6 +32,7 @@ from tests.proof.generated.histories.trials import try_failures
 from tests.simulated.cli.commands.job_commands import JENKINS
 from tests.support import warm_start
 from tests.support.lasting_site import SITE, LastingSite, wait
+from tests.support.one_run import code_of_its_tests
 from tests.support.spared_site import WITHOUT_TRIALS
 
 PRESET = re.search(r"--preset (\w+)", JENKINS[0])[1]
@@ -209,7 +210,7 @@ class Owner:
     def run(self, *words: str) -> None:
         """Type a command that may make a run. Only a defect may keep it from succeeding."""
         known_lines = len(self.site.truth)
-        code = self.type_run(*words).returncode
+        code = code_of_its_tests(self.site, self.type_run(*words))
         self.exempt -= {line.get("actor") for line in self.site.truth[known_lines:] if line["kind"] == "defect_acts"}
         if code != 0 and not self._defects:
             self._note([Violation("false-alarm", f"The site is healthy, and `{shlex.join(words)}` ends with {code}.")])
@@ -221,9 +222,10 @@ class Owner:
         began = self._pause()
         ended = self.type(*words)
         self._follows_a_job = "--if-due" in words
-        if ended.returncode == DIRTY:
+        code = code_of_its_tests(self.site, ended)
+        if code == DIRTY:
             self.type("heal", SITE)
-        self.runs.append(TypedRun(Spell(began, self._pause()), ended.returncode))
+        self.runs.append(TypedRun(Spell(began, self._pause()), code))
         return ended
 
     def _release(self) -> None:

@@ -31,6 +31,7 @@ from tests.proof.generated.years.agenda import FIRST_JOB, Event, events, pass_un
 from tests.proof.generated.years.costs import NEW_CONTAINER, NEW_EXCEPTION, Cost, cost_of
 from tests.simulated.cli.commands.job_commands import SYSTEMD
 from tests.support.lasting_site import SITE, lasting_site
+from tests.support.one_run import code_of_its_tests
 from tests.support.warm_start import Ended
 
 SITES = {4: False, 39: False, 11: True}
@@ -141,15 +142,16 @@ class Year(Owner):
             self.site.call(releases.install_everywhere)
             self._awaits_renewal = True
             return
-        if self._update().returncode != 0 and self.chores[-1] == NEW_CONTAINER:  # no job has seen it before
+        if self._update() != 0 and self.chores[-1] == NEW_CONTAINER:  # no job has seen it before
             self._update()
 
-    def _update(self) -> Ended:
+    def _update(self) -> int:
         ended = self.type_run("update", SITE, "--", *INSTALL)
         self.updates.append(self.runs[-1].spell)
-        self._awaits_renewal = ended.returncode in (0, WARNED)
+        code = code_of_its_tests(self.site, ended)
+        self._awaits_renewal = code in (0, WARNED)
         self._see_to(ended, ended)
-        return ended
+        return code
 
     def weekly_job(self) -> None:
         ran = self.type_run(*_RUN)
@@ -176,7 +178,7 @@ class Year(Owner):
             self.chores.append(NEW_EXCEPTION if is_new else f"sign after {self.step}, without a new exception")
         if not self.record.is_complete:
             self.chores.append(f"see to {', '.join(self.record.lacking)} after {self.step}")
-        elif ran.returncode != 0 and len(self.chores) == known_chores:
+        elif ran.returncode != 0 and not _asks_for_the_next_consent(ran) and len(self.chores) == known_chores:
             self.chores.append(f"look into exit code {ran.returncode} after {self.step}")
         if self._awaits_renewal and self.record.is_complete:
             self._awaits_renewal = False
@@ -215,6 +217,11 @@ def accepted_site(seed: int, *, uses_update: bool) -> Iterator[Year]:
             year.accept(overflows=drawn.overflows)
             year.schedule()
             yield year
+
+
+def _asks_for_the_next_consent(ran: Ended) -> bool:
+    """The job does that in the last month of its consent. It is the next year's chore."""
+    return ran.returncode == WARNED and "the standing consent expires" in " ".join(ran.output.split())
 
 
 def _exceptions(record: Record) -> set[tuple[str, str, str]]:

@@ -62,8 +62,10 @@ def test_the_released_jenkinsfile_writes_no_record_in_an_idle_build(shell: Shell
     assert records == [0, 1, 1, 1, 1, 1], log.read_text()
 
 
-def test_an_idle_job_warns_of_a_token_that_expires(shell: Shell, log: Path) -> None:
-    run, inventory = f"{RUN} -k test_clean_reboot", shell.place / "site.yml"
+@pytest.mark.parametrize("commands", [JENKINS, SYSTEMD], ids=["jenkins", "systemd"])
+def test_an_idle_job_warns_of_a_token_that_expires(shell: Shell, log: Path, commands: list[str]) -> None:
+    run = f"{commands[0]} -k test_clean_reboot"
+    inventory = shell.place / "site.yml"
     inventory.write_text(inventory.read_text().replace("defects: []", "defects: [./expiry.py]"))
     codes = []
     for days in (40, 20):

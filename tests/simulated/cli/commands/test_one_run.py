@@ -5,11 +5,23 @@ from __future__ import annotations
 import json
 import re
 import shlex
+from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
 
 from tests.support.lasting_site import SITE, LastingSite, lasting_site
-from tests.support.one_run import GUESTS, add_to_consent, gaps_of, grant, init, lost_masters, ordered_run, small_site
+from tests.support.one_run import (
+    GUESTS,
+    add_to_consent,
+    code_of_its_tests,
+    gaps_of,
+    grant,
+    init,
+    lost_masters,
+    ordered_run,
+    small_site,
+)
 from tests.support.spared_site import crashes, moves
 
 pytestmark = pytest.mark.slow
@@ -70,6 +82,10 @@ def window_ends(site: LastingSite, plugin: str, after: str) -> tuple[str, ...]:
 def verdicts(site: LastingSite) -> dict[str, str]:
     """Return the verdict of each test and step of the newest run, in their order."""
     return {test["id"]: test["verdict"] for test in json.loads((site.latest / "verdict.json").read_text())["tests"]}
+
+
+def failed_cases(junit: Path) -> list[str | None]:
+    return [case.get("name") for case in ElementTree.parse(junit).iterfind(".//*[failure]")]
 
 
 def nights_left(site: LastingSite) -> int:
@@ -139,8 +155,14 @@ def test_the_record_lacks_what_the_plan_has_named() -> None:
         announced = grant(site, inventory)
         ended = ordered_run(site)
         assert announced == gaps_of(site, ended) == {"reboot", "pve3"}, ended.output
-        assert (ended.returncode, len(lost_masters(site.truth))) == (0, 1)
+        assert (ended.returncode, len(lost_masters(site.truth))) == (6, 1)
+        assert "\nverdict: NOT PROVEN" in ended.output
+        assert failed_cases(site.latest / "junit.xml") == ["record"]
         last = site.latest
+        assert (ordered_run(site, "--pveha-if-due", "--junitxml=idle.xml").returncode, site.latest) == (6, last)
+        assert failed_cases(site.folder / "idle.xml") == ["record"]
+
+        assert site.type("acceptance", SITE, "--accept", "reboot,pve3").returncode == 0
         assert (ordered_run(site, "--pveha-if-due").returncode, site.latest) == (0, last)
 
 
@@ -164,7 +186,7 @@ def test_the_printed_commands_complete_the_record_after_a_full_storage_left_out_
         for _ in range(2):  # the classic test comes first, and then the VMs
             for command in re.findall(r"^  pveha (run .*)", ended.out, re.MULTILINE):
                 restored = site.type(*shlex.split(command))
-                assert restored.returncode == 0, restored.output
+                assert code_of_its_tests(site, restored) == 0, restored.output
             ended = site.type("acceptance", SITE)
         record = max(site.reports.glob("*/acceptance/*/acceptance.json"))
         requirements = json.loads(record.read_text())["completeness"]["requirements"]

@@ -74,11 +74,11 @@ def test_a_new_container_is_named_with_its_command_and_another_node_takes_the_tu
     for part in ended.output.split("= acceptance record ="):
         assert "pct set 104 --tags pveha-restart" in " ".join(part.split()), ended.output
     assert ({node for node, _ in deaths(truth)}, set(moves(truth))) == ({"pve2"}, {102})
-    assert (ended.returncode, gaps_of(site, ended)) == (0, {"ct:104"}), ended.output
+    assert (ended.returncode, gaps_of(site, ended)) == (6, {"ct:104"}), ended.output
     assert stood_for(site) == {"pve1": ["pve2"], "pve2": [], "pve3": ["pve2"]}
 
 
-JOB = (*ACCEPTANCE, "--if-due", "--pveha-fail-on=incomplete")
+JOB = (*ACCEPTANCE, "--if-due")
 
 
 def outages(site: LastingSite) -> list[tuple[list[str], list[str]]]:
@@ -123,6 +123,7 @@ def test_a_missed_rto_reopens_the_guest_although_a_record_was_written_without_th
 
 
 def test_the_shipped_job_fails_for_as_long_as_the_record_has_a_gap(site: LastingSite) -> None:
-    """The first job makes a run, and the second has nothing to do."""
+    """The first job makes a run, and the second has nothing to do. Released jobs have the option."""
     site.call(add_ha_guest, 103, 104, "pve1")
-    assert [site.type(*JOB, limit=LIMIT).returncode for _ in range(2)] == [6, 6]
+    assert site.type(*JOB, limit=LIMIT).returncode == 6
+    assert site.type(*JOB, "--pveha-fail-on=incomplete", limit=LIMIT).returncode == 6

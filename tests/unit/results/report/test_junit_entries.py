@@ -56,11 +56,13 @@ def test_a_finding_that_belongs_to_no_test_fails_the_run():
     [
         ("accepted (covering)", State.FAILED, {"record": "rejected"}),
         ("not proven", State.FAILED, {"record": "rejected"}),
-        ("accepted (covering)", State.MISSING, {}),
+        ("accepted (covering)", State.MISSING, {"record": "not proven"}),
+        ("accepted (covering)", State.UNPROVABLE, {"record": "not proven"}),
+        ("accepted (covering)", State.EXCEPTED, {}),
         ("rejected", State.FAILED, {}),
     ],
 )
-def test_a_record_fails_if_only_it_rejects(verdict, state, expected):
+def test_a_record_that_rejects_or_is_incomplete_fails_unless_the_run_does(verdict, state, expected):
     record = Completeness((AcceptanceCriterion(Kind.NODE, "pve2", "pve2", state, "So."),), (), "")
     assert failures(junit.entries_of_record(stored(verdict), record)) == expected
 
