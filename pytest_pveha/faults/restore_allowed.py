@@ -22,9 +22,12 @@ def not_restorable(
         nodes: the nodes on which it may be restored.
     """
     if keys := restore_rights.only_root(settings):
+        why = f"it has {', '.join(keys)}, which PVE lets root@pam alone restore, and no API token"
+        if GuestId.of(copy).is_container:
+            return f"{why}: restore it by hand on a node (`pct restore`), or move that data to a volume"
         return (
-            f"it has {', '.join(keys)}, which PVE lets root@pam alone restore, and no API token: restore it by hand on "
-            f"a node (`qmrestore`, `pct restore`), or map the device to the cluster (Datacenter, Resource Mappings)"
+            f"{why}: restore it by hand on a node (`qmrestore`), or map the device to the cluster (Datacenter, "
+            "Resource Mappings)"
         )
     # each right is a pair of a path and a privilege
     needed = restore_rights.rights(settings, copy, storage)

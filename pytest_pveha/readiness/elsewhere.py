@@ -18,10 +18,18 @@ from pytest_pveha.terms.finding import define
 LEFT_DATA = define(
     "data-stays-behind",
     "{subject} would start on another node without the data in a folder of its node",
-    "Move that data to a volume on shared or replicated storage, or to a share that all nodes mount",
+    "Mount the same share at that path on each node, or move the data to a volume on shared or replicated storage",
     "warning",
 )
 GUARDS.add(LEFT_DATA.name)  # what the guest wrote to the other node's folder would stay there
+UNCONFIRMED_SHARE = define(
+    "share-unconfirmed",
+    "we can't tell whether {subject} would find the same data in its folder on another node",
+    "Mount the same share at that path on each node, by the same server name and export, or move the data to a volume "
+    "on shared storage",
+    "warning",
+)
+GUARDS.add(UNCONFIRMED_SHARE.name)
 LEFT_DEVICE = define(
     "device-stays-behind",
     "{subject} would start on another node without a device that it has now",
@@ -53,23 +61,27 @@ def needs(observer: Observer, nodes: Nodes) -> Answer:
     for sid in homes:
         for kind, mapping in site_needs.hidden_mappings(hardware[sid]):
             unseen.append(NO_RIGHT(sid, what=f"{kind} mapping {mapping}", privilege="Mapping.Audit"))
-        left_to_hooks += [f"{needed.path} of {sid}" for needed in hardware[sid].paths if needed.by_hook]
+        left_to_hooks += [f"{needed.path} of {sid}" for needed in hardware[sid].all_paths if needed.by_hook]
     good = f"every node that may run one of {len(site.guests)} HA guests has what it needs besides its disks"
     if left_to_hooks:
         good += f"; not checked, because a hook may create it: {', '.join(left_to_hooks)}"
 
     def ask(may: Places) -> Answer:
-        missing, left_data, left_devices = [], [], []
+        missing, left_data, unconfirmed, left_devices = [], [], [], []
         for sid, home in homes.items():
             for node in sorted(allowed_nodes(may, sid, nodes.names)):
                 lacking = [(sid, why) for why in site_needs.missing(hardware[sid], home, node)]
-                data = [(sid, why) for why in site_needs.left_data(hardware[sid], home, node)]
+                folders = list(site_needs.left_folders(hardware[sid], home, node))
+                data = [(sid, folder.why) for folder in folders if folder.is_certain]
                 if lacking:
                     missing += [*lacking, *data]
                 else:
                     left_data += data
+                    unconfirmed += [(sid, folder.why) for folder in folders if not folder.is_certain]
                 left_devices += [(sid, why) for why in site_needs.left_devices(hardware[sid], home, node)]
-        warnings = [*by_subject(LEFT_DATA, left_data), *by_subject(LEFT_DEVICE, left_devices)]
+        warnings = by_subject(LEFT_DATA, left_data)
+        warnings += by_subject(UNCONFIRMED_SHARE, unconfirmed)
+        warnings += by_subject(LEFT_DEVICE, left_devices)
         return unless([*by_subject(needs.code, missing), *unseen, *warnings], yes(good))
 
     return wherever_allowed(observer, ask)

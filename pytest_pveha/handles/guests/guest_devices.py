@@ -182,12 +182,15 @@ class Hardware:
 
     @property
     def all_paths(self) -> list[HostPath]:
-        """Its ``paths`` and those of its ``node_drives``."""
+        """Its ``paths``, and the drives that are a path. Proxmox VE doesn't check whether a shared one is shared."""
         paths = list(self.paths)
-        for drive in self.node_drives:
+        for drive in self.drives:
+            if drive.storage:
+                continue
             is_writable = option(self.config, drive.key, "ro", "0") in _OFF
             has_data = is_writable and not drive.medium and holds_data(drive.volume)
-            paths.append(HostPath(drive.volume, drive.key, has_data))
+            by_hook = drive.shared and bool(self.config.get("hookscript"))  # the script may mount or activate it
+            paths.append(HostPath(drive.volume, drive.key, has_data, by_hook=by_hook, is_bound=drive.is_bind_mount))
         return paths
 
     @property

@@ -15,7 +15,6 @@ from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
-from pytest_pveha.handles.storage.storages import mount_of, mounts
 from pytest_pveha.terms.property_strings import main_value
 
 _LXC_FILES = re.compile(r"lxc\.(?:include|seccomp\.profile|mount\.fstab)")
@@ -51,8 +50,6 @@ _PASSED_THROUGH = re.compile(r"vfio-pci,.*\bhost=|usb-host\b")
 _PCI_ADDRESS = re.compile(
     r"(?:(?P<domain>[0-9a-f]{4,}):)?(?P<slot>[0-9a-f]{2}:[0-9a-f]{2})(?:\.(?P<function>[0-9a-f]))?"
 )
-_ELSEWHERE = frozenset({"nfs", "nfs4", "cifs", "smb3", "autofs", "ceph", "ocfs2", "gfs2", "tmpfs"})
-"""File systems that keep no data on a disk of the node. So do those of FUSE: pmxcfs, GlusterFS, sshfs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +64,8 @@ class HostPath:
     """Whether the guest starts without it. It then matters only if the guest uses it now."""
     by_hook: bool = False
     """Whether a hook of the guest may create it at the start, so that its absence tells nothing."""
+    is_bound: bool = False
+    """Whether it is mounted into a container."""
 
 
 def host_paths(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> tuple[HostPath, ...]:
@@ -208,11 +207,13 @@ def _of_lxc(key: str, value: str, hooks: str) -> Iterator[HostPath]:
     if key == "lxc.mount.entry":  # as in fstab(5): source, target, type, options
         source, _, _, options = [*value.split(), "", "", "", ""][:4]
         source, mount_options = source.replace(r"\040", " "), set(options.split(","))
-        has_data = bool(mount_options & {"bind", "rbind"}) and "ro" not in mount_options and holds_data(source)
+        is_bound = bool(mount_options & {"bind", "rbind"})
+        has_data = is_bound and "ro" not in mount_options and holds_data(source)
         is_optional = "optional" in mount_options
         # the container starts without an optional mount, so that matters only if it has data or devices
         if source.startswith("/") and (has_data or source.startswith("/dev/") or not is_optional):
-            yield HostPath(source, key, has_data, optional=is_optional, by_hook=_made_by(hooks, source))
+            by_hook = _made_by(hooks, source)
+            yield HostPath(source, key, has_data, optional=is_optional, by_hook=by_hook, is_bound=is_bound)
     elif _LXC_FILES.fullmatch(key) and value.startswith("/"):
         yield HostPath(value, key)
     elif _LXC_COMMANDS.fullmatch(key):
@@ -257,12 +258,3 @@ def exists(node: Node, path: str, deadline: Deadline | None = None) -> bool:
         errors = result.stderr.decode(errors="replace").strip()[:200]
         raise ProtocolError(f"node {node.name}: `ls` ended with status {result.exit_status}: {errors}")
     return result.exit_status == 0
-
-
-def on_own_disk(node: Node, path: str, deadline: Deadline | None = None) -> bool:
-    """Return whether the path's data is on a disk of that node, by what is mounted there."""
-    if not holds_data(path):
-        return False
-    mount = mount_of(path, mounts(node.command(deadline, "cat", "/proc/mounts")))
-    kind = mount.type if mount else ""
-    return kind not in _ELSEWHERE and not kind.startswith("fuse")

@@ -18,7 +18,10 @@ from pytest_pveha.handles.storage.storages import Defined
 EJECT = "eject the medium"
 _SHARE = "move that disk to shared storage"
 _REPLICATE = "replicate that disk"
-_SHARE_FOLDER = "mount that folder on all nodes and set `shared=1`, or move its data to a volume on shared storage"
+_SHARE_FOLDER = (
+    "move its data to a volume on shared storage, or mount one network share at that path on every node and only "
+    "then set `shared=1`"
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,10 +26,12 @@ from pytest_pveha.observe.site_facts.node_shares import NodeShares, node_shares
 from pytest_pveha.passes import in_parallel, once_per_pass
 from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.property_strings import options_of
 from pytest_pveha.terms.tasks import HARD_STOPS, MIGRATIONS, REMOVALS, START_ALL, STARTS
 
 _NO_MAPPINGS = "Resource mappings aren't listed, so we can't tell where guests find their devices."
+_NO_FILES = "Not all bridges, processors and files that guests need could be read (needs SSH)."
 
 
 @dataclass(frozen=True, slots=True)
@@ -334,7 +336,16 @@ class ClusterState:
         return self._first(self._missing, sid, node)
 
     def _left_data(self, sid: str, node: str) -> str | None:
-        return self._first(self._needs.left_data, sid, node)
+        return self._first(self._left_or_unread, sid, node)
+
+    def _left_or_unread(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
+        """Yield the folders whose data the guest may lack on that node. One that we couldn't compare is among them."""
+        try:
+            yield from self._needs.left_data(hardware, home, node)
+        except SiteError:
+            self.unknown[_NO_FILES] = None
+            if folders := [used.path for used in hardware.all_paths if used.data]:
+                yield f"we couldn't read whether {node} has its data in {listed(folders)}"
 
     def _missing(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
         if self.optional(lambda: self._needs.hidden_mappings(hardware), _NO_MAPPINGS):
@@ -346,8 +357,7 @@ class ClusterState:
         hardware = self.hardware(sid) if sid in self.running else None
         if hardware is None or (sid in self._left_to_the_gate and not hardware.all_paths):
             return None
-        without = "Not all bridges, processors and files that guests need could be read (needs SSH)."
-        return self.optional(lambda: next(ask(hardware, self.running[sid], node), None), without)
+        return self.optional(lambda: next(ask(hardware, self.running[sid], node), None), _NO_FILES)
 
     @cached_property
     def _left_to_the_gate(self) -> frozenset[str]:

@@ -3,15 +3,17 @@ hook script, files for cloud-init, and every path of the node that its settings 
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Callable, Hashable, Iterator, Mapping
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guests import guest_paths, guest_process
 from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
 from pytest_pveha.handles.guests.guest_paths import HostPath
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storage import storages
+from pytest_pveha.handles.storage import folders, storages
+from pytest_pveha.handles.storage.folders import Backing, Folder
 from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.observe.storages import PATIENT
 
@@ -19,6 +21,14 @@ _NOT_ASKED = object()
 
 _OF_FILES = frozenset({"dir", "btrfs", "nfs", "cifs", "cephfs"})
 """The types of storages whose volumes can be deleted while a guest has them open."""
+
+
+class LeftData(NamedTuple):
+    """Why a guest would lack a folder's data on another node, or why we can't tell."""
+
+    why: str
+    """A clause."""
+    is_certain: bool = True
 
 
 class Needs:
@@ -57,12 +67,20 @@ class Needs:
             yield from (f"it needs {what}, missing on {node}" for what in self._lacking(hardware, home, node))
 
     def left_data(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
-        """Yield a clause for each folder whose data the guest would lack on that node, even if it starts there."""
-        for folder in self._used_paths(hardware, home, node):
-            if folder.data and self._at(home, guest_paths.on_own_disk, folder.path):
-                yield f"it keeps data in {folder.path} ({folder.setting}), on a disk of {home}"
-            elif folder.data and self._starts_without(folder, node):
-                yield f"it keeps data in {folder.path} ({folder.setting}), missing on {node}"
+        """Yield a clause for each folder whose data the guest would lack on that node, or may lack, if it starts."""
+        return (left.why for left in self.left_folders(hardware, home, node))
+
+    def left_folders(self, hardware: Hardware, home: str, node: str) -> Iterator[LeftData]:
+        """Yield each folder that isn't known to have the same data on that node."""
+        for used in self._used_folders(hardware, home, node):
+            if left := self._left_on_own_disk(used, home, node) or self._lost_share(used, home, node):
+                yield left
+
+    def lost_shares(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
+        """Yield a clause for each share that the guest has on ``home``, and isn't known to find on that node."""
+        for used in self._used_folders(hardware, home, node):
+            if left := self._lost_share(used, home, node):
+                yield left.why
 
     def left_devices(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
         """Yield a clause for each device that a container has now, and without which it would start on that node."""
@@ -90,6 +108,7 @@ class Needs:
         yield from self._lacking_in_machine(hardware, home, node)
         yield from self._lacking_devices(hardware, home, node)
         yield from self._lacking_files(hardware, node)
+        yield from self._lacking_drives(hardware, home, node)
 
     def _lacking_in_machine(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
         """Yield the processors, CPU features and machine type that the guest wouldn't find on ``node``."""
@@ -131,6 +150,65 @@ class Needs:
             # a hook script may create the path
             if not (needed.by_hook or needed.optional or self._at(node, guest_paths.exists, needed.path)):
                 yield f"{needed.path} ({needed.setting})"
+
+    def _lacking_drives(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
+        """Yield the drives that only seem to be on ``node``: by a symbolic link, or by the word ``shared=1``."""
+        if node == home:
+            return
+        for drive in hardware.drives:
+            if drive.is_bind_mount:
+                # Proxmox VE follows no link in that path (pve-container 6.1, LXC.pm, __bindmount_prepare)
+                if self._at(node, folders.real_path, drive.volume) != posixpath.normpath(f"/./{drive.volume}"):
+                    yield f"a folder at {drive.volume} ({drive.key}) without a symbolic link"
+            elif drive.shared and drive.storage:
+                at_home = self.once(self._volumes, home, drive.storage)
+                if drive.volume in at_home - self.once(self._volumes, node, drive.storage):
+                    yield f"{drive.volume} ({drive.key})"
+
+    def _used_folders(self, hardware: Hardware, home: str, node: str) -> Iterator[HostPath]:
+        """Yield the paths whose content matters to the guest. A container may also read its data without writing."""
+        for used in self._used_paths(hardware, home, node):
+            if used.data or (used.is_bound and guest_paths.holds_data(used.path)):
+                yield used
+
+    def _left_on_own_disk(self, used: HostPath, home: str, node: str) -> LeftData | None:
+        """Return why data that the guest writes to a disk of ``home`` stays there."""
+        here = self._folder(home, used.path)
+        if not used.data or here is None or here.backing is not Backing.OWN_DISK:
+            return None
+        there = self._folder(node, used.path)
+        if there is not None and self._serves(home, here, there):
+            return None
+        return LeftData(f"it keeps data in {used.path} ({used.setting}), on a disk of {home}")
+
+    def _lost_share(self, used: HostPath, home: str, node: str) -> LeftData | None:
+        """Return why ``node`` isn't known to have the share that ``home`` has at that path."""
+        here = self._folder(home, used.path)
+        if here is None or here.backing in (Backing.OWN_DISK, Backing.MEMORY):
+            return None
+        there = self._folder(node, used.path)
+        if there is not None and (here.is_same_share(there) or self._serves(node, there, here)):
+            return None
+        if there is None and not (used.optional or used.by_hook):
+            return None  # it doesn't start, as ``missing`` says
+        folder = f"{used.path} ({used.setting})"
+        doubt = f"we can't tell whether {folder} has the same data on {node}"
+        if there is not None and there.backing in (Backing.SHARE, Backing.UNKNOWN):
+            return LeftData(f"{doubt}: it is on {here.mounted} on {home}, and on {there.mounted} there", False)
+        if used.by_hook:
+            return LeftData(f"{doubt}: only a hook may mount it there", False)
+        if there is None:
+            return LeftData(f"it keeps data in {folder}, missing on {node}")
+        return LeftData(f"it keeps data in {folder}, on {here.mounted}, which {node} hasn't mounted there")
+
+    def _folder(self, node: str, path: str) -> Folder | None:
+        return self._at(node, folders.folder_at, path) if self._at(node, guest_paths.exists, path) else None
+
+    def _serves(self, node: str, own: Folder, mounted: Folder) -> bool:
+        """Return whether that node exports its own folder, and ``mounted`` is another node's view of it."""
+        if own.backing is not Backing.OWN_DISK or (mounted.protocol, mounted.path) != ("nfs", own.path):
+            return False
+        return not mounted.servers.isdisjoint(self.once(self._site.nodes[node].own_addresses))
 
     def _used_paths(self, hardware: Hardware, home: str, node: str) -> list[HostPath]:
         """Return the paths that the guest uses on ``home``; none unless ``node`` is another node that we can ask."""

@@ -95,7 +95,9 @@ class MoveFacts:
         return self._needs.troubles(self.hardware(sid), self._home(sid), node)
 
     def missing(self, sid: str, node: str) -> Iterator[str]:
-        return self._needs.missing(self.hardware(sid), self._home(sid), node)
+        """Yield what the guest has now, and wouldn't find on that node. Data on its node's own disk doesn't count."""
+        yield from self._needs.missing(self.hardware(sid), self._home(sid), node)
+        yield from self._needs.lost_shares(self.hardware(sid), self._home(sid), node)
 
     def features(self, node: str) -> frozenset[str]:
         return self._once(self._site.cluster.processor, node)[1]

@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.handles.guests.guest_devices import hardware
-from pytest_pveha.handles.guests.guest_paths import host_paths, on_own_disk
-from tests.support.fake_site import SOON, fake_node
+from pytest_pveha.handles.guests.guest_paths import host_paths
 
 
 @pytest.mark.parametrize(
@@ -110,20 +109,6 @@ def test_a_vm_starts_without_usb_devices_but_not_without_ports_or_pci(config: di
 def test_devices_of_the_node_are_told_from_those_of_every_node(config: dict[str, str], devices: tuple[str]) -> None:
     """Whatever setting passes them through."""
     assert hardware(config).devices == devices
-
-
-@pytest.mark.parametrize(
-    ("path", "own"),
-    [("/srv/mail", True), ("/mnt/pve/vault/mail", False), ("/mnt/pve/vaults", True), ("/etc/pve/x", False),
-     ("/dev/dri", False), ("/mnt/nas/mail", False)],
-)  # fmt: skip
-def test_data_on_the_nodes_own_disk(path: str, own: bool) -> None:
-    """The longest mount point above the path decides."""
-    table = (
-        "/dev/mapper/pve-root / ext4 rw 0 0\n10.0.0.9:/x /mnt/pve/vault nfs4 rw 0 0\n/dev/fuse /etc/pve fuse rw 0 0\n"
-        "systemd-1 /mnt/nas autofs rw 0 0\n"
-    )
-    assert on_own_disk(fake_node(command=table), path, SOON) is own
 
 
 def test_a_containers_device_is_a_path_that_each_node_has_or_lacks() -> None:

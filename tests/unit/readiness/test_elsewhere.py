@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from unittest.mock import ANY
 
 import pytest
@@ -10,6 +11,7 @@ from pytest_pveha.handles.cluster.cluster import Rules
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes.processor_types import LEVELS, needed_features
+from pytest_pveha.observe.site_facts.guest_needs import Needs
 from pytest_pveha.readiness.elsewhere import needs
 from tests.support.fake_site import fake_node, fake_observer, printed
 
@@ -33,14 +35,35 @@ GUESTS = """\
 """
 
 
-def node(name: str, *bridges: str, hook: bool = False, links: str = LINKS, path: str = "") -> Node:
-    """Return a node that has these bridges besides vmbr0, that path, and perhaps the hook script."""
+def mount(kind: str, source: str, options: str = "rw", target: str = "/mnt/docs", root: str = "/") -> dict[str, str]:
+    return {"target": target, "source": source, "fstype": kind, "fsroot": root, "options": options}
+
+
+OWN_DISK = mount("ext4", "/dev/sda3", target="/")
+
+
+def node(
+    name: str,
+    *bridges: str,
+    hook: bool = False,
+    links: str = LINKS,
+    path: str = "",
+    mounts: tuple[dict[str, str], ...] = (OWN_DISK,),
+    leads_to: str = "",
+) -> Node:
+    """Return a node that has these bridges besides vmbr0, that path on these mounts, and perhaps the hook script."""
     links += "".join(f"{at}: {each}: <BROADCAST,UP> mtu 1500\n" for at, each in enumerate(bridges, 5))
     volumes = VOLUMES if hook else VOLUMES.split("\n")[0] + "\n"
+
+    def output(*words: str) -> str:
+        known = {"ip": links, "findmnt": json.dumps({"filesystems": mounts}), "realpath": f"{leads_to or words[-1]}\n"}
+        return known.get(words[0], volumes)
+
     return fake_node(
         name,
         ssh=lambda command: printed(status=0 if command.split()[-1] == path else 2),
-        command=lambda *words: {"ip": links, "cat": "/dev/sda3 / ext4 rw 0 0\n"}.get(words[0], volumes),
+        command=output,
+        own_addresses=frozenset({f"192.0.2.{name[1:]}"}),
     )
 
 
@@ -157,6 +180,85 @@ def test_devices_and_bind_mounts_fail_only_if_the_start_fails(
     config: dict[str, str], first: str, second: str, verdict: str
 ) -> None:
     assert asked(config, node("n1", path=first), node("n2", path=second))[0] == verdict
+
+
+DOCS = "/mnt/docs/team"
+SHARED = {"mp0": f"{DOCS},mp=/files,shared=1"}
+NAS = mount("nfs4", "nas:/docs", "rw,addr=192.0.2.40")
+AUTOMOUNT = mount("autofs", "systemd-1")
+CEPHFS = mount("ceph", "10.0.0.1:6789,10.0.0.2:6789:/", "rw,mds_namespace=cephfs")
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "verdict"),
+    [
+        (NAS, NAS, "yes"),
+        (NAS, OWN_DISK, "data-stays-behind"),
+        (OWN_DISK, NAS, "data-stays-behind"),
+        (OWN_DISK, OWN_DISK, "data-stays-behind"),
+        (NAS, AUTOMOUNT, "data-stays-behind"),
+        (NAS, mount("nfs", "192.0.2.40:/docs/", "rw,addr=192.0.2.40"), "yes"),
+        (NAS, mount("nfs4", "NAS:/docs", "rw,addr=192.0.2.41"), "yes"),
+        (NAS, mount("nfs4", "nas:/docs/team", target=DOCS), "yes"),
+        (NAS, mount("nfs4", "nas:/", target="/mnt"), "yes"),
+        (NAS, mount("nfs4", "nas:/films"), "share-unconfirmed"),
+        (NAS, mount("nfs4", "nas2:/docs", "rw,addr=192.0.2.41"), "share-unconfirmed"),
+        (mount("nfs4", "[fd00::1]:/docs"), mount("nfs4", "nas:/docs", "addr=fd00::1"), "yes"),
+        (mount("nfs4", "localhost:/docs"), mount("nfs4", "localhost:/docs"), "share-unconfirmed"),
+        (mount("nfs4", "n2:/mnt/docs", "addr=192.0.2.2"), OWN_DISK, "yes"),
+        (OWN_DISK, mount("nfs4", "n1:/mnt/docs", "addr=192.0.2.1"), "yes"),
+        (mount("nfs4", "nas:/mnt/docs", "addr=192.0.2.40"), OWN_DISK, "data-stays-behind"),
+        (mount("cifs", "//nas/Docs", "addr=192.0.2.40"), mount("smb3", "//192.0.2.40/docs"), "yes"),
+        (CEPHFS, mount("ceph", "admin@8a5e.cephfs=/", "rw,mon_addr=10.0.0.2:3300/10.0.0.3:3300"), "yes"),
+        (CEPHFS, mount("ceph", "10.0.0.1:/", "mds_namespace=cephfs", DOCS, root="/team"), "yes"),
+        (CEPHFS, mount("ceph", "10.0.0.1:/", "mds_namespace=other"), "share-unconfirmed"),
+        (mount("ocfs2", "/dev/sdb") | {"uuid": "1f"}, mount("ocfs2", "/dev/sdc") | {"uuid": "1f"}, "yes"),
+        (mount("ocfs2", "/dev/sdb") | {"uuid": "1f"}, mount("ocfs2", "/dev/sdb") | {"uuid": "2e"}, "share-unconfirmed"),
+        (mount("fuse.mergerfs", "a:b"), mount("fuse.mergerfs", "a:b"), "share-unconfirmed"),
+        (mount("tmpfs", "tmpfs"), mount("tmpfs", "tmpfs"), "yes"),
+    ],
+)
+def test_a_shared_folder_must_be_the_same_on_both_nodes(
+    first: dict[str, str], second: dict[str, str], verdict: str
+) -> None:
+    """``shared=1`` is only the owner's word."""
+    said, details = asked(SHARED, node("n1", path=DOCS, mounts=(first,)), node("n2", path=DOCS, mounts=(second,)))
+    assert said == verdict
+    assert verdict == "yes" or DOCS in details
+
+
+def test_a_share_hides_its_automount() -> None:
+    nodes = node("n1", path=DOCS, mounts=(NAS,)), node("n2", path=DOCS, mounts=(AUTOMOUNT, NAS))
+    assert asked(SHARED, *nodes)[0] == "yes"
+
+
+def test_a_share_that_is_only_read_is_compared_too() -> None:
+    config = {"mp0": f"{DOCS},mp=/files,shared=1,ro=1"}
+    assert asked(config, node("n1", path=DOCS, mounts=(NAS,)), node("n2", path=DOCS))[0] == "data-stays-behind"
+
+
+def test_a_shared_folder_that_is_missing_or_a_link_keeps_the_container_from_starting() -> None:
+    home = node("n1", path=DOCS, mounts=(NAS,))
+    assert asked(SHARED, home, node("n2")) == ("no", f"it needs {DOCS} (mp0), missing on n2")
+    assert asked(SHARED, home, node("n2", path=DOCS, mounts=(NAS,), leads_to="/mnt/docs/other"))[0] == "no"
+
+
+def test_a_share_that_a_hook_script_may_mount_is_neither_passed_nor_rejected() -> None:
+    nodes = node("n1", hook=True, path=DOCS, mounts=(NAS,)), node("n2", hook=True)
+    assert asked(SHARED | {"hookscript": HOOK}, *nodes)[0] == "share-unconfirmed"
+
+
+def test_a_disk_that_is_called_shared_must_be_on_both_nodes() -> None:
+    assert asked({"scsi1": "/dev/sdb,shared=1"}, node("n1", path="/dev/sdb"), node("n2"))[0] == "no"
+    assert asked({"scsi1": f"{HOOK},shared=1"}, node("n1", hook=True), node("n2"))[0] == "no"
+    assert asked({"scsi1": f"{HOOK},shared=1"}, node("n1", hook=True), node("n2", hook=True))[0] == "yes"
+
+
+def test_a_guest_returns_only_to_a_node_that_has_its_share_again() -> None:
+    """A guest that has no share now loses nothing on its way home."""
+    site = fake_observer(nodes=(node("n1", path=DOCS), node("n2", path=DOCS, mounts=(NAS,)))).site
+    assert len(list(Needs(site).lost_shares(hardware(SHARED), "n2", "n1"))) == 1
+    assert not list(Needs(site).lost_shares(hardware(SHARED), "n1", "n2"))
 
 
 def test_a_file_for_cloud_init_that_one_node_lacks_is_named() -> None:

@@ -232,13 +232,13 @@ def _chmod(call: Invocation) -> Result:
 
 @command("realpath", "readlink")
 def _realpath(call: Invocation) -> Result:
-    """``realpath PATH`` and ``readlink -f PATH``: the last name need not exist (realpath(1))."""
-    _, paths = _split(call.args)
+    """``realpath PATH`` and ``readlink -f PATH``: the last name need not exist, with ``-m`` none (realpath(1))."""
+    letters, paths = _split(call.args)
     out, err = "", ""
     for path in paths:
         path = _USRMERGE.sub("/usr/", path)
         parent = path.rstrip("/").rpartition("/")[0]
-        if path.startswith("/usr/") or _exists(call.facts, path) or _is_folder(call.facts, parent):
+        if "m" in letters or path.startswith("/usr/") or _exists(call.facts, path) or _is_folder(call.facts, parent):
             out += f"{_files(call.facts).resolved(path)}\n"
         else:
             err += f"realpath: {path}: {NO_SUCH}\n"

@@ -6,9 +6,11 @@ open-iscsi 2.1 (``iscsiadm -m session`` without a session ends with status 21); 
 
 from __future__ import annotations
 
+import json
 from datetime import UTC, datetime
+from pathlib import PurePosixPath
 
-from pytest_pveha.sim.servers import api_backups
+from pytest_pveha.sim.servers import api_backups, generated_files
 from pytest_pveha.sim.servers.api_registry import ROOT, ApiError, Call
 from pytest_pveha.sim.servers.commands.registry import command, option, unknown_command
 from pytest_pveha.sim.servers.facts import NodeFacts
@@ -238,6 +240,8 @@ def _in_detail(session: LunPath) -> str:
 @command("findmnt")
 def _findmnt(call: Invocation) -> Result:
     """``findmnt -t nfs,nfs4``: the mounts, from the kernel's own list."""
+    if path := option(call.args, "--target"):
+        return _mounts_at(call.facts, path)
     kinds = (option(call.args, "-t", "--types") or "").split(",")
     rows = [mount for mount in mounts(call.facts) if kinds == [""] or mount.kind in kinds]
     if not rows:
@@ -247,3 +251,16 @@ def _findmnt(call: Invocation) -> Result:
     widths = [max(len(row[at]) for row in table) for at in range(4)]
     lines = (" ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in table)
     return Result(out="".join(f"{line}\n" for line in lines))
+
+
+def _mounts_at(facts: NodeFacts, path: str) -> Result:
+    """``findmnt --json --target PATH``: the mounts at the nearest mount point above the path."""
+    rows: list[dict[str, str | None]] = []
+    for line in (generated_files.content(facts, "/proc/mounts") or "").splitlines():
+        source, target, kind, how, *_ = line.split()
+        if PurePosixPath(path).is_relative_to(target):
+            rows.append(
+                {"target": target, "source": source, "fstype": kind, "fsroot": "/", "uuid": None, "options": how}
+            )
+    nearest = max((row["target"] or "" for row in rows), key=len)
+    return Result(out=json.dumps({"filesystems": [row for row in rows if row["target"] == nearest]}) + "\n")
