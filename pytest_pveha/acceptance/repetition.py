@@ -31,6 +31,7 @@ from pytest_pveha.acceptance.stored import same_id
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory import grants
 from pytest_pveha.judge.classic import CLASSICS
+from pytest_pveha.judge.endings import STOPPED
 from pytest_pveha.logbook.kinds import RecoveryTimes
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.pytest_ids import target_of, without_target
@@ -39,6 +40,8 @@ from pytest_pveha.terms.verdicts import Outcome, is_test
 from pytest_pveha.terms.words import joined, scenario
 
 _ANY_RESTORE: Final = without_target(restore_test(""))
+_MOST_ABORTS: Final = 2 * TRIES
+"""An aborted run is no try. But a job that a timeout ends in every window must not break the site for ever."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,6 +201,8 @@ def _reasons(job: _Job) -> list[_Reason]:
     # give everything up if the last runs were all killed
     if found and len(job.killed) >= TRIES:
         return [_Reason(f"The last {len(job.killed)} runs were killed before their end.", is_given_up=True)]
+    if found and job.is_always_aborted:
+        return [_Reason(f"The last {_MOST_ABORTS} runs were aborted before their end.", is_given_up=True)]
     return found
 
 
@@ -286,7 +291,7 @@ class _Job:
         """Each selected test without its target → the runs that selected it, and disturbed the site."""
         attempts: dict[str, list[SourceRun]] = {name: [] for name in sorted(map(without_target, self.selected))}
         for run in self.site.runs:
-            if run.has_disturbed:
+            if run.has_disturbed and not run.was_aborted:
                 for name in attempts.keys() & map(without_target, _attempted(run)):
                     attempts[name].append(run)
         return attempts
@@ -300,6 +305,11 @@ class _Job:
         last_ended_folder = max((run.folder for run in self.site.runs if run.has_disturbed), default="")
         runs = [gap.killed for gap in self.site.gaps if gap.killed is not None and gap.name > last_ended_folder]
         return [run for run in runs if (run.has_disturbed or run.is_preset) and self.site.would_repeat(run)]
+
+    @property
+    def is_always_aborted(self) -> bool:
+        last_runs = [run for run in self.site.runs if run.has_disturbed][-_MOST_ABORTS:]
+        return sum(run.was_aborted and self.site.would_repeat(run) for run in last_runs) == _MOST_ABORTS
 
     # --- the selected tests
 
@@ -556,10 +566,11 @@ def _saw_guest_as_now(site: Evidence, run: SourceRun, sid: str) -> bool:
 
 
 def _attempted(run: SourceRun) -> Collection[str]:
-    """Return the run's tests, without those for which its window was too short."""
+    """Return the run's tests, without those that a stop or a short window kept from beginning."""
     for result in run.results:
-        if any(finding.code == TOO_LATE.name for finding in result.findings):
-            return run.selected.intersection(map(same_id, run.entry.tried))
+        if any(finding.code in (TOO_LATE.name, STOPPED.name) for finding in result.findings):
+            began = {other.id for other in run.results if other.had_its_turn or other.faults}
+            return run.selected.intersection(began)
     return run.selected
 
 

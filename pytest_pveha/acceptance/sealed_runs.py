@@ -17,7 +17,7 @@ from pytest_pveha.judge import trials
 from pytest_pveha.judge.caveats import Caveat, caveats_of
 from pytest_pveha.judge.classic import lacks_its_fault, named_like
 from pytest_pveha.judge.coverage import Cell
-from pytest_pveha.judge.endings import DIRTY, ERROR
+from pytest_pveha.judge.endings import DIRTY, ERROR, INTERRUPTED
 from pytest_pveha.judge.one_test import verdict_on
 from pytest_pveha.judge.outages import OUTAGE_MEASURES
 from pytest_pveha.judge.recovery import GuestRecovery, recoveries_of
@@ -25,6 +25,7 @@ from pytest_pveha.judge.stand_ins import is_own
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.tested_nodes import NO_TURN
+from pytest_pveha.judge.verdict import CUT_OFF, UNFINISHED
 from pytest_pveha.logbook.kinds import RecoveryTimes, RunOpen, TakeoverTurn
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.present_site import CheckAnswer
@@ -262,6 +263,19 @@ class SourceRun:
         """Whether it injected a fault, began to empty a node, or made a trial."""
         steps = [result for result in self.results if result.is_step and result.outcome is not Outcome.NOT_PROVEN]
         return bool(self.entry.targets or self._emptied or steps)
+
+    @cached_property
+    def was_aborted(self) -> bool:
+        """Whether a signal or a crash ended it, while nothing had failed or was unclear."""
+        if self.outcome is not Outcome.NOT_PROVEN:
+            return False
+        for row in self.verdict.not_proven:
+            if row.finding is None:
+                continue
+            is_interrupted = row.finding.code == UNFINISHED.name and row.finding.fields.get("why") == "interrupted"
+            if is_interrupted or row.finding.code in (INTERRUPTED.name, CUT_OFF.name):
+                return True
+        return False
 
     def has_tried(self, node: str) -> bool:
         """Return whether it hit that node, or began to empty it."""

@@ -91,5 +91,5 @@ class Evidence(Objections, GuestForecasts):
 
     @cached_property
     def tries(self) -> list[SourceRun]:
-        """The runs that disturbed the site, and that another run would only repeat."""
-        return [run for run in self.runs if run.has_disturbed and self.would_repeat(run)]
+        """The runs that disturbed the site, and that another run would only repeat. An aborted one may get further."""
+        return [run for run in self.runs if run.has_disturbed and self.would_repeat(run) and not run.was_aborted]

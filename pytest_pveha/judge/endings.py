@@ -36,6 +36,7 @@ INTERRUPTED: Final = define_unproven("interrupted", "the test was interrupted ({
 CUT_OFF: Final = define_unproven(
     "test-cut-off", "the run was cut off during this test", "Run “pveha heal”, then run again"
 )
+STOPPED: Final = define_unproven("stopped", "{message}", CONTINUE)
 NOT_BEGUN: Final = define_unproven("not-begun", "the journal does not say that it was begun", "Run again")
 SKIPPED: Final = define_unproven("skipped", "{message}", "Give the test what it lacks, or waive it in the inventory")
 REFUSED: Final = _refusal("refused", "Fix what the message names; “pveha plan” shows whether it is gone")
@@ -68,7 +69,7 @@ _BY_ERROR: Final[Mapping[str, Code]] = {
     ),
     "SiteDirty": _refusal("not-healed-yet", HEAL),
     "SiteBusy": _refusal("site-busy", "Wait for the other run; “pveha status” shows it"),
-    "StopAsked": define_unproven("stopped", "{message}", CONTINUE),
+    "StopAsked": STOPPED,
     "Unrecorded": define_unproven("unrecorded", "{message}", "Make room in the report folder, and run again"),
     **dict.fromkeys(
         ("UsageError", "InventoryError"),

@@ -8,19 +8,33 @@ from unittest.mock import MagicMock
 import pytest
 
 from pytest_pveha.acceptance.proving.restores import restore_test
-from pytest_pveha.acceptance.repetition import DueRun, due_steps
+from pytest_pveha.acceptance.repetition import DueRun, due_run, due_steps
 from pytest_pveha.hooks import session
 from pytest_pveha.hooks.pinned_tests import PinnedTests
 from pytest_pveha.hooks.schedule import Schedule
+from pytest_pveha.judge.endings import STOPPED
+from pytest_pveha.judge.verdict import CUT_OFF, UNFINISHED
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.planning.preview import ToldPlan
 from pytest_pveha.run.selection import acceptance, preset
 from pytest_pveha.run.selection.given import Given, Request
 from pytest_pveha.run.selection.result import Selection
 from pytest_pveha.run.selection.suite_test import Pin
+from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.left_out import NODE_NOT_GRANTED
 from tests.unit.acceptance.conftest import NODES, POWER, Lab
-from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, UNTIMED, answers, commands, spared, turn, turns
+from tests.unit.acceptance.test_completeness import (
+    BACKUP,
+    CONSENT,
+    UNTIMED,
+    answers,
+    commands,
+    passed,
+    spared,
+    turn,
+    turns,
+)
+from tests.unit.acceptance.test_record import KILLED
 
 __all__ = ["spared"]
 
@@ -151,3 +165,27 @@ def test_an_idle_job_fails_in_junit_too_until_the_signer_accepts_the_gap(lab: La
     selected.look.status = lab.status("web")
     job._end_without_run(DueRun(), lab.inventory())
     assert entries.add_open_record.call_count == 1
+
+
+@pytest.mark.parametrize("why", [UNFINISHED(why="interrupted"), CUT_OFF()], ids=["signal", "crash"])
+def test_two_aborted_runs_give_nothing_up_but_four_do(lab: Lab, why: Finding) -> None:
+    """Each was aborted in its power cut of pve1."""
+    aborted = passed(POWER, "recovery_time", verdict="not proven") | {"verdict": "not proven"}
+    aborted["not_proven"] = [{"id": "run", "reason": why.text, "finding": why.to_json()}]
+    has_given_up = []
+    for _ in range(4):
+        turn(lab, "pve1", judged=aborted)
+        job = due_run(lab.status(), [POWER], ["pve1"])
+        assert bool(job.reasons) != bool(job.given_up)
+        has_given_up.append(bool(job.given_up))
+    assert has_given_up == [False, False, False, True]
+
+
+@pytest.mark.parametrize(("fault", "is_given_up"), [(POWER, True), (None, False)])
+def test_a_stopped_run_has_tried_only_the_tests_that_began(lab: Lab, fault: str | None, *, is_given_up: bool) -> None:
+    stop = STOPPED(message="somebody has stopped the run")
+    stopped = passed(POWER, "recovery_time", verdict="not proven", findings=[stop.to_json()])
+    selected = [{"id": POWER, "title": ""}, {"id": KILLED, "title": ""}]
+    for _ in range(2):
+        lab.run(test=fault or KILLED, judged=stopped | {"verdict": "not proven"}, selected=selected)
+    assert bool(due_run(lab.status(), [POWER], []).given_up) == is_given_up
