@@ -1,12 +1,15 @@
-"""Whether an update that has finished all its nodes has left them with the same versions."""
+"""Whether an update has had time for all its nodes, and has left them with the same versions."""
 
 from __future__ import annotations
 
 from typing import Final
 
+from pytest_pveha.judge.endings import out_of_scope
 from pytest_pveha.judge.records import RunFacts, mapping, text
 from pytest_pveha.terms.finding import Finding, define, some
-from pytest_pveha.terms.updates import FINISHED
+from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.pytest_ids import target_of
+from pytest_pveha.terms.updates import FINISHED, STEPS
 
 UNEQUAL: Final = define(
     "update-versions-differ",
@@ -15,12 +18,21 @@ UNEQUAL: Final = define(
     "unknown",
     verdict="not proven",
 )
+NODES_LEFT: Final = define(
+    "update-nodes-left",
+    "the update isn't finished, because the window had no time for {nodes}",
+    "Repeat its command with --continue in the next window",
+    "unknown",
+    verdict="not proven",
+)
 
 
 def findings(facts: RunFacts) -> list[Finding]:
-    """Return a finding if the nodes' versions differ or are unknown, once the update of every node has finished."""
+    """Return a finding if the run has skipped nodes, or if all are finished and their versions may differ."""
     if facts.update_baseline is None:
         return []
+    if skipped := _skipped_nodes(facts):
+        return [NODES_LEFT(nodes=listed(skipped))]
     nodes = facts.update_baseline.nodes
     finished = {node for node, update in facts.updated_nodes.items() if update.state in FINISHED}
     if not finished.issuperset(nodes):
@@ -28,6 +40,12 @@ def findings(facts: RunFacts) -> list[Finding]:
     software = mapping(facts.updated_software.software) if facts.updated_software else {}
     differences = _differences({node: _versions(mapping(software.get(node))) for node in nodes})
     return [UNEQUAL("", some(differences), differences=some(differences))] if differences else []
+
+
+def _skipped_nodes(facts: RunFacts) -> list[str]:
+    """Return the nodes that the run was to update, and has skipped. Only the end of the window makes it skip one."""
+    steps = {name: test for name, test in facts.tests.items() if f"{STEPS}::" in name}
+    return [target_of(name) for name, test in steps.items() if out_of_scope(test)]
 
 
 def _differences(versions: dict[str, dict[str, str]]) -> list[str]:

@@ -16,10 +16,11 @@ from typing import Final
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge.intervals import changes, touches
 from pytest_pveha.judge.measured import Measured, between
-from pytest_pveha.judge.outages import outages_of
+from pytest_pveha.judge.outages import downtime_probes, outages_of, timing_probes
 from pytest_pveha.judge.records import SECOND, RunFacts, TestFacts
 from pytest_pveha.judge.stored_verdict import UpdateMove, UpdateReboot, WatchedUpdate
 from pytest_pveha.logbook.kinds import NEVER, Seen, TaskRecord
+from pytest_pveha.terms import durations
 from pytest_pveha.terms.changes import SLACK
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
@@ -37,7 +38,17 @@ ABORTED: Final = define(
     "migration-failed",
     "a migration of {subject} off {node} failed during the update",
     "Read the log of that migration in the task history of {node}",
-    "warning",
+)
+ABOVE_RTO: Final = define(
+    "outage-above-rto",
+    "{subject} was down for at least {outage} at a time during the update, and its RTO is {rto}",
+    "Move the guest away before its node reboots, or allow a longer downtime in objectives.scenarios.update",
+)
+MAYBE_ABOVE_RTO: Final = define(
+    "outage-maybe-above-rto",
+    "we can't tell whether an outage of {subject} during the update was longer than its RTO of {rto}",
+    "Find the outage in the update's timeline, and watch the next update",
+    "unknown",
 )
 
 GOING_DOWN: Final = 1800 * SECOND
@@ -171,7 +182,7 @@ def _starts(test: TestFacts, sid: str) -> list[Seen]:
 
 
 def findings(test: TestFacts) -> list[Finding]:
-    """Return a finding if the update's command failed, and one for each failed migration."""
+    """Return the findings about the update's command, about failed migrations, and about outages above an RTO."""
     if test.update is None:
         return []
     found = []
@@ -180,7 +191,32 @@ def findings(test: TestFacts) -> list[Finding]:
     for move in moves(test):
         if move.how == "failed migration":
             found.append(ABORTED(move.guest, node=move.source))
+    for claim in test.claims:
+        # a site's own limit for updates replaces the RTO, and its claim decides
+        if claim.measure == "downtime" and claim.default and claim.objective is not None:
+            found += _against_rto(test, claim.subject, claim.objective)
     return found
+
+
+def _against_rto(test: TestFacts, sid: str, rto: float) -> list[Finding]:
+    """Return a finding if one outage of the guest was longer than its RTO, or may have been.
+
+    The claim has the sum of its outages, which an RTO doesn't limit. It also judges an outage with an unseen end.
+    """
+    certain = 0
+    possible = 0
+    for outages in downtime_probes(test, timing_probes(test, sid)).values():
+        for outage in outages:
+            if outage.start_low is None:  # it began before the update
+                continue
+            certain = max(certain, outage.low)
+            if outage.end_high is not None:
+                possible = max(possible, outage.end_high - outage.start_low)
+    if certain > rto * SECOND:
+        return [ABOVE_RTO(sid, outage=durations.length(certain // SECOND), rto=durations.limit(rto))]
+    if possible > rto * SECOND:
+        return [MAYBE_ABOVE_RTO(sid, rto=durations.limit(rto))]
+    return []
 
 
 def summary(facts: RunFacts) -> WatchedUpdate | None:

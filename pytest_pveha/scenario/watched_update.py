@@ -43,6 +43,7 @@ QUIET: Final = 30
 
 _AS_READY: Final = "The cluster is as ready as before the update"
 _AT_REST: Final = ("started", "stopped", "disabled", "ignored")
+_NOT_STOPPED: Final = ("running", "unknown")
 _GOING: Final = ("restart", "shutdown")
 """The modes of an LRM that ends, alone or with its node (pve-ha-manager 5.2, LRM.pm, shutdown_request)."""
 
@@ -59,8 +60,7 @@ GUEST_SILENT: Final = define(
 GUEST_STOPPED: Final = define(
     "guest-stopped-after-update",
     "{subject} ran before the update, and is {state} after it",
-    "Start it, if nobody meant to stop it; a guest without HA needs “Start at boot”",
-    "warning",
+    "Start it; a guest without HA needs “Start at boot”",
 )
 WAS_RESET: Final = define(
     "reset-during-update",
@@ -157,7 +157,10 @@ class Update:
         if not waited and whole.verdict == "no":
             whole = cant_tell(f"the watch ended before the cluster was at rest: {whole.saw}")
         self._audit("whole", "The cluster is whole again", NODE_MISSING, whole)
-        self._audit("running", "Each guest runs that ran before", GUEST_STOPPED, ask(self._still_run, self._observer))
+        running = ask(self._still_run, self._observer)
+        if not waited and running.verdict == "no":
+            running = cant_tell(f"the watch ended before the cluster was at rest: {running.saw}")
+        self._audit("running", "Each guest runs that ran before", GUEST_STOPPED, running)
         if found := list(warnings_of(self._site.versions())):
             self._audit("releases", "The nodes' releases fit", HALF_UPGRADED, wrong(*found))
         claims = Claims(self._observer)
@@ -225,11 +228,14 @@ class Update:
         return unless(findings, yes("each node is back, and each guest responds that did before"))
 
     def _still_run(self, observer: Observer) -> Answer:
-        """Say whether the guests without probes run. Somebody may have meant to stop one, so this only warns."""
+        """Say whether the guests without probes run. One that somebody has deleted needn't."""
         rows = observer.site.cluster.guests()
         probed = set(self._probed.sids)
-        states = {sid: rows[sid].status if sid in rows else "gone" for sid in self._running if sid not in probed}
-        stopped = [GUEST_STOPPED(sid, state=state) for sid, state in states.items() if state != "running"]
+        states = {sid: rows[sid].status for sid in self._running if sid in rows and sid not in probed}
+        stopped = [GUEST_STOPPED(sid, state=state) for sid, state in states.items() if state not in _NOT_STOPPED]
+        unknown = [sid for sid, state in states.items() if state == "unknown"]
+        if unknown and not stopped:
+            return cant_tell(f"the cluster doesn't know the state of {', '.join(unknown)}")
         return unless(stopped, yes("each guest without probes runs that ran before"))
 
     def _audit_shutdowns(self, lines: Sequence[Line]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
@@ -15,9 +16,12 @@ from pytest_pveha.results.report import files
 from pytest_pveha.results.report.findings import findings
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.terminal import summary_lines
+from pytest_pveha.terms.updates import STEPS
 from tests.support.journal_builder import (
     SCENE,
+    TEST,
     Entry,
+    accepted_run,
     chained,
     claim,
     read_processes,
@@ -29,6 +33,8 @@ from tests.support.journal_builder import (
 )
 
 DOWN_100 = (("good", -30, -0.1), ("bad", 0, 100), ("good", 100.1, 300))
+DOWN_TWICE = (*DOWN_100[:1], ("bad", 0, 50), ("good", 50.1, 149.9), ("bad", 150, 200), ("good", 200.1, 300))
+MIGRATION = task("qmigrate", "101", -25, -3, "pve1")
 STAYS = (*runs("vm:101", "pve1", -20, 0, 90),)
 
 
@@ -102,16 +108,20 @@ def test_only_a_clean_reboot_of_an_accepted_update_is_a_proof(change: dict[str, 
     ("change", "word", "code"),
     [
         ({"exit_code": 2}, "rejected", "update-failed"),
-        ({"objective": 60}, "accepted", "downtime"),
+        ({"objective": 60}, "rejected", "outage-above-rto"),
+        ({"objective": 100.1}, "inconclusive", "outage-maybe-above-rto"),
+        ({"answers": DOWN_TWICE, "objective": 60}, "accepted", "downtime"),
+        ({"answers": DOWN_TWICE, "objective": 60, "default": False}, "rejected", "downtime"),
+        ({"tasks": [MIGRATION], "failed_migrations": [MIGRATION]}, "rejected", "migration-failed"),
         ({"objective": 60, "default": False}, "rejected", "downtime"),
         ({"answers": DOWN_100[:2]}, "inconclusive", "downtime"),
-        ({"answers": DOWN_100[:2], "objective": 60}, "rejected", "downtime"),
+        ({"answers": DOWN_100[:2], "objective": 60}, "rejected", "outage-above-rto"),
         ({"answers": (("bad", -30, 300),), "objective": 60}, "inconclusive", "downtime"),
         ({"processes": (*runs("vm:101", "pve1", -20), *runs("vm:101", "pve2", 100))}, "rejected", "runs_on_two_nodes"),
     ],
 )
 def test_the_verdict(change: dict[str, Any], word: str, code: str) -> None:
-    """A tier's RTO only warns. An outage without an end, or from before the update, is never a pass."""
+    """A tier's RTO limits each outage. One without an end, or from before the update, is never a pass."""
     lines = journal(**change)
     verdict = judge(lines).to_json()
     assert (verdict["tests"][0]["verdict"], verdict["tests"][0]["findings"][0]["code"]) == (word, code)
@@ -124,9 +134,6 @@ def test_what_the_update_changed_is_no_finding() -> None:
     page = files.reports(verdict, journal(), {})["report.html"].decode()
     assert "kernel: 6.14 → 6.17" in page
     assert (findings(StoredRun.read(verdict)), "pveha heal" in page.partition('id="glossary"')[0]) == ([], False)
-
-
-MIGRATION = task("qmigrate", "101", -25, -3, "pve1")
 
 
 @pytest.mark.parametrize(
@@ -157,6 +164,26 @@ def test_each_move_is_listed_once(change: dict[str, Any], moves: list[tuple[Any,
     verdict = judged(**change)
     assert [(row["from"], row["to"], row["how"], row["seconds"]) for row in verdict["update"]["moves"]] == moves
     assert sum("migrat" in line for line in summary_lines(StoredRun.read(verdict)) if line[2:3].isdigit()) == len(moves)
+
+
+@pytest.mark.parametrize(("selected", "code"), [(["pve1"], 0), (["pve1", "pve2"], 6)])
+def test_an_update_is_not_proven_if_the_window_leaves_one_of_its_nodes(selected: list[str], code: int) -> None:
+    """A node that the command line has left out doesn't count."""
+    steps = {node: f"suites/{STEPS}::test_update_of_one_node[{node}]" for node in selected}
+    entries = [run_open(selected=[{"id": step, "title": ""} for step in steps.values()])]
+    entries.append(Entry("update.baseline", {"nodes": ["pve1", "pve2"]}))
+    entries += [line for line in accepted_run()[1:-1] if not line.test]
+    for line in accepted_run():
+        if line.test:
+            data = json.loads(json.dumps(line.data).replace(TEST, steps["pve1"]))
+            entries.append(replace(line, data=data, test=steps["pve1"]))
+    if skipped := steps.get("pve2"):
+        close = {"outcome": "skipped", "error": "Skipped", "reason": "not applicable: the window has no time"}
+        entries += [Entry("test.open", {"id": skipped}, skipped), Entry("test.close", close, skipped)]
+    entries += [Entry("update.node", {"node": "pve1", "state": "done"}), accepted_run()[-1]]
+    verdict = judge(chained(entries))
+    assert verdict.exit_code == code
+    assert ("no time for pve2" in summary_lines(StoredRun.read(verdict.to_json()))[-1]) == bool(code)
 
 
 def test_updates_and_tests_are_not_each_others_baseline(tmp_path: Any) -> None:
