@@ -262,7 +262,8 @@ consent:
   targets: [pve2, pve3, "vm:101", "vm:104"]               # or: all
   site_reset: false           # true allows tests that may reset the whole cluster
   combined: false             # true allows a second fault while the site recovers from the first
-  after_first_loss: ask       # on the first run, ask a person after the first loss of a node; or: continue
+  production: all             # your guests may crash; without this line, they never do
+  after_first_loss: ask       # on the first run, ask a person after the first loss of a node
   never_touch:
     guests: ["vm:900"]        # no fault may hit these guests or their nodes; they needn't be listed above
     nodes: [pve1]

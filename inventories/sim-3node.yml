@@ -33,6 +33,9 @@ guests:
   - {id: "vm:105", name: mail, tier: gold, canary: true, preferred_node: pve3}
   - {id: "vm:106", name: wiki, tier: silver, preferred_node: pve3}
 
+# These guests crash with their node. The default, spare, moves them away first, and needs test_guests.
+production: all
+
 # A measurement passes only if its whole error interval meets the objective.
 objectives:
   tiers:

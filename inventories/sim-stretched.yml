@@ -41,6 +41,8 @@ guests:
   - {id: "vm:103", name: mail, tier: silver, preferred_node: pve3}
   - {id: "vm:104", name: wiki, tier: silver, preferred_node: pve4}
 
+production: all  # these guests crash with their node
+
 objectives:
   tiers:
     gold: {rto: 5 min}

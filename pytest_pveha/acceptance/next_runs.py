@@ -459,9 +459,9 @@ def _is_granted(site: Evidence, consent: Consent, run: _AdvisedRun, at: datetime
     if purpose_refusal(inventory, run.purpose, run.proving_run.scope or None):
         return False
     # the run is harder on production guests than the consent allows
-    if exceeds(run.proving_run.production or "spare", consent.production or inventory.model.production):
+    if exceeds(run.proving_run.production or "spare", consent.production):
         return False
-    if run.proving_run.test and consent.purpose is not None:  # we don't know that test's kinds of fault
+    if run.proving_run.test:  # we don't know that test's kinds of fault
         return False
     # a protected target needs no grant, because no run may touch it
     if not all(grants(inventory, target=name) or name in inventory.never_touch for name in run.targets):

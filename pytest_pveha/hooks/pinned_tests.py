@@ -84,7 +84,7 @@ class PinnedTests:
         self.tried_nodes = frozenset[str]()
         self._trouble: PvehaError | None = None
         """Why the site couldn't be read. It is reported only once a test needs the site."""
-        if empties_nodes(inventory.production) and inventory.model.test_guests is None:
+        if inventory.chosen and empties_nodes(inventory.chosen) and inventory.model.test_guests is None:
             raise pytest.UsageError(
                 f"{OPTION} {inventory.production} needs test guests; add a line with free guest numbers to "
                 f"{inventory.path}, such as: test_guests: {{ids: [9100, 9139]}}"

@@ -12,6 +12,7 @@ from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.site_look import SiteLook
 from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.run import approval
+from pytest_pveha.run.planning.pins import hits_production
 from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.copy_groups import in_groups, with_groups
 from pytest_pveha.run.selection.first_night import first_night
@@ -20,6 +21,7 @@ from pytest_pveha.run.selection.order import in_order
 from pytest_pveha.run.selection.result import Selection
 from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
 from pytest_pveha.terms import left_out as why
+from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.purposes import OF_UPDATES
 from pytest_pveha.terms.updates import RecordNeeds
 
@@ -74,6 +76,8 @@ class Schedule:
 
     def _by_node(self, selection: Selection, *, one_run: bool = True) -> Selection:
         """Group the tests by the node that is emptied for them, and leave out those that can't spare production."""
+        if never_crashes(self._given.inventory.production) and self._given.inventory.model.test_guests is None:
+            return self._without_crashes(selection)
         if not self._pinned.staging.guests:
             return selection
         history, may_reorder = self._look.history, self._given.request.campaign is None
@@ -86,6 +90,18 @@ class Schedule:
             applies = reason.verdict != why.NOT_APPLICABLE.verdict
             selection = selection.without("not granted" if applies else "not applicable", {test: reason})
         return selection.with_tests(kept)
+
+    def _without_crashes(self, selection: Selection) -> Selection:
+        """Leave out the tests that take a node or a guest down while guests run, and say what the inventory lacks."""
+        destructive = [test for test in selection.tests if test.declared]
+        inventory = self._given.inventory
+        harmful = [test for test in destructive if test.footprint.hits_a_node or hits_production(test, inventory)]
+        if not harmful or self._given.request.only_lists or not self._look.may_run_guests:
+            return selection
+        reason = why.NO_TEST_GUESTS()
+        if not self._pinned.only_what_is_due:  # the whole selection has had the warning
+            self._progress.prose(f"warning: No node will go down, because {reason.text}. {reason.remedy}.", "yellow")
+        return selection.without("not granted", dict.fromkeys(harmful, reason))
 
     @cached_property
     def _passed_trials(self) -> dict[str, list[Trial]]:

@@ -126,6 +126,16 @@ class SiteLook:
                 return {sid: row.node for sid, row in site.cluster.guests().items()}
         return {}
 
+    @cached_property
+    def may_run_guests(self) -> bool:
+        """Whether any guest runs on the site. True if the site can't be asked."""
+        if not self._inventory.model.cluster.proxmox:
+            return bool(self._inventory.model.guests)
+        if self.may_connect:
+            with suppress(PvehaError), visited(self._inventory) as site:
+                return any(row.status != "stopped" for row in site.cluster.guests().values())
+        return True
+
     def without_room(self, restores: Sequence[SuiteTest]) -> Reasons:
         if self.may_connect:
             with suppress(PvehaError):

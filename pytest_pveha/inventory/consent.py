@@ -11,7 +11,7 @@ from pytest_pveha.inventory.load import InventoryFile
 from pytest_pveha.inventory.people import FAULT_KINDS, Consent
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.production import MODES, TEST_GUESTS, exceeds
-from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT, OF_UPDATES, PURPOSES, QUICK, UPDATE, includes, includes_scope
+from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT, OF_UPDATES, PURPOSES, UPDATE, includes, includes_scope
 from pytest_pveha.terms.run_plan import Price
 
 
@@ -110,14 +110,15 @@ def purpose_refusal(site: InventoryFile, purpose: str, scope: str | None = None)
     consent = site.model.consent
     if consent is None:
         return None
-    if consent.purpose is not None and not includes(consent.purpose, purpose):
+    if not includes(consent.purpose, purpose):
         if purpose in OF_UPDATES:
             instead = "this is an update, which changes and reboots the nodes"
         elif consent.purpose == UPDATE:
             instead = "this run is no update"
         else:
             instead = "this run has more or other tests"
-        return f"{site.path}: consent.purpose: is {consent.purpose} ({PURPOSES[consent.purpose]}), but {instead}"
+        granted = consent.purpose if "purpose" in consent.model_fields_set else f"missing, so it is {consent.purpose}"
+        return f"{site.path}: consent.purpose: is {granted} ({PURPOSES[consent.purpose]}), but {instead}"
     if purpose not in (ACCEPTANCE, NIGHT) or consent.scope is None or scope is None:
         return None
     # from five nodes on, scopes other than ``covering`` also cut off several nodes at once
@@ -128,22 +129,19 @@ def purpose_refusal(site: InventoryFile, purpose: str, scope: str | None = None)
 
 
 def unnamed_purpose(site: InventoryFile, purpose: str) -> str | None:
-    """Return a notice if a run is wider than the quick preset, and its consent doesn't say what it is for."""
+    """Return why the run is refused, if its consent doesn't say what it is for."""
     consent = site.model.consent
-    if consent is None or consent.purpose is not None or purpose == QUICK:
+    if consent is None or "purpose" in consent.model_fields_set:
         return None
-    subject = "update" if purpose in OF_UPDATES else "run"
-    return (
-        f"This {subject} is wider than the quick preset, and the consent doesn't say "
-        "what it is for. If only that preset was approved, add `purpose: quick` to it."
-    )
+    return purpose_refusal(site, purpose)
 
 
 def production_refusal(site: InventoryFile) -> str | None:
     """Return why the consent doesn't let a run treat production as it is asked to; None if it does, or is missing."""
     consent = site.model.consent
-    if consent is None or not exceeds(site.production, limit := consent.production or site.model.production):
+    if consent is None or not exceeds(site.production, consent.production):
         return None
+    limit = consent.production
     return (
         f"{site.path}: consent.production: allows {limit}, and this run asks for {site.production} "
         f"({MODES[site.production]}); use --pveha-production {limit}, or have `production: {site.production}` granted"

@@ -46,9 +46,10 @@ class Inventory(Block):
     """What several guests provide at one address; absent = not applicable."""
     objectives: Objectives
     """The promised objectives."""
-    production: Mode = "all"
+    production: Mode = "spare"
     """How often the site's own guests may crash. `spare`: never; `once`: each in its node's power loss; `all`: with
-    every loss of their node. The first two need `test_guests`."""
+    every loss of their node. The consent must name `once` or `all` too. `once` needs `test_guests`. Without those,
+    `spare` takes no node down while guests run."""
     ceph: Ceph | None = None
     """Hyper-converged Ceph; absent = no test of its own, but its safeguards apply."""
     backup: Backup | None = None

@@ -130,11 +130,10 @@ class Consent(Block):
     """Who allows it."""
     ticket: Label
     """The change ticket."""
-    purpose: Purpose | None = None
+    purpose: Purpose = "quick"
     """What it is for. `quick` or `acceptance`: the tests of that preset, or some of them. With `acceptance`, a
     command that selects no tests runs that preset. `night`: any tests. `update`: only `pveha update`.
-    `update-and-acceptance`: both, and an update then renews the record. Without it, all are allowed, but an update
-    doesn't renew the record."""
+    `update-and-acceptance`: both, and an update then renews the record."""
     own_tests: tuple[Label, ...] = ()
     """For an acceptance: your own destructive tests that may run, such as `test_shop.py::test_failover`.
     `pveha plan` prints this line."""
@@ -160,17 +159,16 @@ class Consent(Block):
     without_dead_men: bool = False
     """Allows faults that need a BMC although the nodes don't reach the BMCs. If the test machine fails during one, the
     node stays down until you switch it on, or run `pveha heal`."""
-    after_first_loss: Literal["ask", "continue"] | None = None
+    after_first_loss: Literal["ask", "continue"] = "continue"
     """What happens after the first loss of a node, if no earlier run has an accepted one. `ask`: the run asks on its
-    terminal whether to go on, and ends without an answer in 15 minutes. Default: `ask` on real clusters, `continue` on
-    simulated ones."""
+    terminal whether to go on, and ends without an answer in 15 minutes. A plan proposes that if production crashes."""
     bystanders: Bystanders = ()
     """Guests outside `guests` that may go down with their node. All others protect their node."""
     stay_down: tuple[GuestSelector, ...] = ()
     """HA guests that may stay down until their node is back, because their rules leave them no other node. Any other
     such guest protects its node. `pveha plan` prints this line."""
-    production: Mode | None = None
-    """The hardest treatment of production that a run may choose. Default: the inventory's `production`."""
+    production: Mode = "spare"
+    """The hardest treatment of production that a run may choose."""
     clean_stops: tuple[GuestSelector, ...] = ()
     """Guests that can't migrate live, and may be restarted or shut down cleanly to empty their node. Any other such
     guest protects its node. `pveha plan` proposes containers, and offers the others."""

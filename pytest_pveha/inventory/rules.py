@@ -20,7 +20,7 @@ from pytest_pveha.inventory.standby import SCENARIO
 from pytest_pveha.inventory.values import is_guest_id
 from pytest_pveha.inventory.workload import Probe
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.production import empties_nodes
+from pytest_pveha.terms.production import crashes_once
 
 Rule = Callable[[Inventory], Iterator[InventoryFinding]]
 
@@ -492,8 +492,8 @@ def jumps_come_from_outside(inventory: Inventory) -> Iterator[InventoryFinding]:
 
 
 def production_can_be_spared(inventory: Inventory) -> Iterator[InventoryFinding]:
-    """A run that spares production has test guests to measure."""
-    if empties_nodes(inventory.production) and inventory.test_guests is None:
+    """A run that crashes production only once has test guests for its other faults."""
+    if crashes_once(inventory.production) and inventory.test_guests is None:
         yield InventoryFinding(
             ("production",),
             f"is {inventory.production}, which needs test guests; expected a line with free guest numbers, such as "

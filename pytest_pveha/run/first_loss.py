@@ -24,9 +24,7 @@ GO_ON = "to go on without being asked, write `after_first_loss: continue` into t
 def will_ask(inventory: InventoryFile, history: History) -> bool:
     """Return whether a run asks after its first loss of a node: the inventory wants that, and no run has proven one."""
     consent = inventory.model.consent
-    wish = consent.after_first_loss if consent is not None else None
-    default = "continue" if inventory.simulated else "ask"
-    if (wish or default) == "continue":
+    if consent is None or consent.after_first_loss == "continue":
         return False
     proving = {fault.proves or fault.kind for fault in by_kind().values() if loses_a_node(fault)}
     return not any(proof.cell.fault in proving for proof in history.proofs)

@@ -65,6 +65,12 @@ SPARES_PRODUCTION: Final = _reason(
     "it would stop or freeze production guests (production: {mode})",
     "Run it before go-live, or have `production: all` granted and select it with --pveha-production all -k NAME",
 )
+NO_TEST_GUESTS: Final = _reason(
+    "no-test-guests",
+    "production is spared, and the inventory has no test guests to crash in its place",
+    "Add `test_guests: {{ids: [9100, 9139]}}` with free VMIDs. Test guests need a shared or replicated storage for VM "
+    "disks. To CRASH your own guests instead, write `production: all`. Either needs a new consent",
+)
 UNPROVABLE: Final = _reason(
     "lacks-redundancy", "{why}", "Add that redundancy and describe it in the inventory, or waive the test"
 )

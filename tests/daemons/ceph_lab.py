@@ -142,6 +142,7 @@ class CephCluster:
             },
             "networks": {"ceph_public": {"cidr": f"{PUBLIC}.0/24"}, "ceph_cluster": {"cidr": f"{BACK}.0/24"}},
             "ceph": {"pools": [POOL]},
+            "production": "all",
             "objectives": {"tiers": {"gold": {"rto": "5 min"}}},
         }
         file = folder / "ceph.yml"

@@ -179,6 +179,7 @@ class Cluster:
                 },
             },
             "nodes": {name: {"address": at[name], "ssh": self._ssh(name), **self._bmc(name)} for name in self.machines},
+            "production": "all",
             "objectives": {"tiers": {"gold": {"rto": "5 min"}}},
         }
         file = folder / f"{next(iter(self.machines))}.yml"

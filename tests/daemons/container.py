@@ -202,6 +202,7 @@ class Container:
                     "ssh": {"port": self.port, "key_file": str(self.key), "host_key": self.host_key},
                 }
             },
+            "production": "all",
             "objectives": {"tiers": {"gold": {"rto": "5 min"}}},
         }
         path = self.folder / "site.yml"

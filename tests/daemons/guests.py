@@ -306,6 +306,7 @@ class Guests:
                     "ssh": {"key_file": str(self.folder / "key"), "host_key": f"{kind} {key}"},
                 }
             },
+            "production": "all",
             "objectives": {"tiers": {"gold": {"rto": "5 min"}}},
         }
         path = self.folder / f"{guest.name}.yml"

@@ -108,6 +108,8 @@ class SmallSite:
             "node_digest": node_digest(names),
             "granted_by": "the laboratory",
             "ticket": "LAB-1",
+            "purpose": "night",
+            "production": "all",
             "not_before": (now - timedelta(hours=1)).isoformat(timespec="seconds"),
             "not_after": (now + timedelta(hours=3)).isoformat(timespec="seconds"),
             "faults": ["power", "network"],

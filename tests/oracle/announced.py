@@ -309,9 +309,9 @@ def _mode(command: Command) -> str:
     modes = {*recorded[-1:]}
     if command.run:
         options = re.findall(r"--(?:pveha-)?production[ =](\w+)", " ".join(command.words))
-        modes.add(options[-1] if options else command.inventory.get("production"))
+        modes.add(options[-1] if options else command.inventory.get("production", "spare"))
         if command.consent is not None:
-            modes.add(command.consent.get("production") or command.inventory.get("production"))
+            modes.add(command.consent.get("production", "spare"))
     return next((mode for mode in _MOST_CRASHES if mode in modes), "all")
 
 

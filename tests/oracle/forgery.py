@@ -28,7 +28,7 @@ class Records:
     def __init__(self, folder: Path):
         self.folder, self.truth, self.runs, self.places = folder, [], 0, dict(HOMES)
         self.test_guests = ["vm:9100"]
-        self.inventory = {"guests": [{"id": guest} for guest in HOMES]}
+        self.inventory = {"guests": [{"id": guest} for guest in HOMES], "production": "all"}
         guests = {guest: {"boot_seconds": 20, "ports": 1} for guest in HOMES}
         versions = dict.fromkeys(NODES, "9.1.9")
         self.site = self.event(0, "site_begins", epoch_utc=0, guests=guests, versions=versions, settings={}, defects=[])

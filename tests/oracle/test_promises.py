@@ -12,7 +12,7 @@ from tests.oracle.accepted import overlooked
 from tests.oracle.announced import FAMILIES
 from tests.oracle.forgery import POWER_LOSS, SECOND, Records
 
-CONSENT = {"faults": ["power", "maintenance"], "targets": ["pve1", "pve2"]}
+CONSENT = {"faults": ["power", "maintenance"], "targets": ["pve1", "pve2"], "production": "all"}
 
 
 @pytest.fixture
@@ -310,8 +310,9 @@ def test_the_mode_limits_crashes(loss, mode, broken):
 def test_the_users_mode_counts_whatever_the_journal_says(loss):
     loss.line(0, "production", mode="all")
     assert loss.broken(words=("run", "--production", "spare")) == {"not-spared"}
-    loss.inventory["production"] = "spare"
+    del loss.inventory["production"]
     assert loss.broken() == {"not-spared"}
+    del loss.inventory["consent"]["production"]
     assert loss.broken(words=("--pveha-production=all",)) == {"not-spared"}
     loss.inventory["consent"]["production"] = "all"
     assert loss.broken(words=("--pveha-production=all",)) == set()

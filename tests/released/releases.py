@@ -66,6 +66,13 @@ def killed(release: Path, place: Path, state: Path, archive: str = "killed-run.t
     return state / "open" / now / entry.name
 
 
+def let_production_crash(inventory: Path) -> None:
+    """Take the upgrade step for an inventory whose guests crashed without that being written."""
+    text = inventory.read_text(encoding="utf-8")
+    if "\nproduction:" not in text:
+        inventory.write_text(f"{text}\nproduction: all\n", encoding="utf-8")
+
+
 def keep_proofs(inventory: Path) -> None:
     """Let the site's proofs hold for ten years, so that a test of a released run doesn't depend on today's date."""
     team = f"runbook: {inventory.name}, acknowledged_by: a, acknowledged_on: 2026-01-01, on_call: b"

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 import pytest
 from interface import lost
@@ -24,6 +26,15 @@ INVENTORIES = [
 ]
 
 
+def _forget_changed_defaults(before: dict[str, Any], written: Mapping[str, Any]) -> None:
+    """Remove the values that weren't written, and whose default has changed to protect production."""
+    if "production" not in written:
+        before.pop("production", None)
+    for key in ("production", "purpose", "after_first_loss"):
+        if before.get("consent") and key not in written["consent"]:
+            before["consent"].pop(key, None)
+
+
 @pytest.mark.parametrize(("release", "name"), INVENTORIES)
 def test_an_inventory_means_the_same(release: Path, name: str) -> None:
     """It loads, and every value that it had it has; keys that came later may be there, too."""
@@ -31,6 +42,7 @@ def test_an_inventory_means_the_same(release: Path, name: str) -> None:
     before = of(release, f"models/{name}.json")
     for node in before["nodes"].values():  # the keys of other drivers were there without a value
         node["bmc"] = node["bmc"] and {key: value for key, value in node["bmc"].items() if value is not None}
+    _forget_changed_defaults(before, load(release / "inventories" / f"{name}.yml").data)
     assert list(lost(before, json.loads(model.model_dump_json()))) == []
 
 

@@ -23,6 +23,10 @@ GIVEN_UP: dict[str, str] = {
     "test_loss_of_one_path": "still a test in suites/, but the package itself names it no more",
     "purge": "a parameter of Proxmox VE that we sent, and no user gave",
     "inventory/guests[].tier/required was True and is False": "it is still required without find_guests",
+    "inventory/production/default was 'all' and is 'spare'": "a crash must be written; the changelog has the step",
+    "inventory/consent.production/default was None and is 'spare'": "a crash must be written in the consent too",
+    "inventory/consent.purpose/default was None and is 'quick'": "a consent that says less must not grant more",
+    "inventory/consent.after_first_loss/default was None and is 'continue'": "a plan proposes ask for crashes",
     "inventory/guests[].tier/default was None and is ''": "every earlier inventory names the tier",
 }
 """A name that is gone on purpose, as the message has it → why no user misses it."""

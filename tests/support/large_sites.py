@@ -44,6 +44,7 @@ def inventory(here: Place, nodes: int, guests: int) -> Path:
             {"id": f"vm:{1000 + number}", "tier": "gold", "preferred_node": names[number % nodes]}
             for number in range(guests)
         ],
+        "production": "all",
         "objectives": {"tiers": {"gold": {"rto": "8 min"}}},
         "simulator": {"links": 2, "guest_memory": "1 GiB", "node_memory": "256 GiB"},
     }

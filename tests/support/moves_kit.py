@@ -29,6 +29,7 @@ CONSENT = {
     "cluster": "orcl",
     "granted_by": "Operations",
     "ticket": "CHG-1",
+    "purpose": "night",
     "not_before": "2026-01-01T00:00:00Z",
     "not_after": "2099-01-01T00:00:00Z",
     "faults": ["power", "test-guests"],

@@ -98,6 +98,7 @@ def describe(site: Embedded, *, name: str = "realish", pinned: bool = False, con
             }
             for guest in model.guests
         ],
+        "production": "all",
         "objectives": {
             "tiers": {tier: {"rto": f"{promise.rto:g} s"} for tier, promise in model.objectives.tiers.items()},
             "settle": f"{model.objectives.settle:g} s",
@@ -111,6 +112,8 @@ def describe(site: Embedded, *, name: str = "realish", pinned: bool = False, con
             "node_digest": node_digest(list(model.nodes)),
             "granted_by": "Head of Operations",
             "ticket": "CHG-1",
+            "purpose": "night",
+            "production": "all",
             "not_before": _moment(now - timedelta(hours=1)),
             "not_after": _moment(now + timedelta(hours=8)),
             "faults": ["power", "guest", "maintenance"],

@@ -15,6 +15,8 @@ WITHOUT_TRIALS = {
         "cluster": "pveha-sim",
         "granted_by": "Operations",
         "ticket": "CHG-1",
+        "purpose": "night",
+        "production": "all",
         "not_before": "2026-01-01T00:00:00Z",
         "not_after": "2099-01-01T00:00:00Z",
         "faults": ["power", "process", "network", "guest", "test-guests"],
@@ -23,7 +25,7 @@ WITHOUT_TRIALS = {
         "clean_stops": ["ct:111", "ct:112", "vm:104", "vm:113"],
     }
 }
-"""A consent as earlier versions proposed it."""
+"""A consent for any tests, but for no trial."""
 GUESTS = [
     {"id": "vm:110", "node": "pve2", "ha": False},
     {"id": "ct:111", "node": "pve2", "ha": False},

@@ -10,7 +10,8 @@ from tests.support.whole_run import ROOT
 
 _CONTENT: dict[str, Any] = YAML(typ="safe").load((ROOT / "inventories" / "sim-stretched.yml").read_text())
 
-BLOCKS: dict[str, Any] = {name: block for name, block in _CONTENT.items() if name not in ("simulator", "site")}
+_FROM_ELSEWHERE = ("simulator", "site", "production")
+BLOCKS: dict[str, Any] = {name: block for name, block in _CONTENT.items() if name not in _FROM_ELSEWHERE}
 """Its blocks; the simulator's is ``PLAYED``."""
 
 PLAYED: dict[str, Any] = {**_CONTENT["simulator"], "guests": []}

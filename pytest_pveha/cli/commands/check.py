@@ -275,8 +275,7 @@ def consent(site: InventoryFile) -> str:
     parts = [f"by {given.granted_by}", f"ticket {given.ticket}", f"until {given.not_after.isoformat()}"]
     if given.window:
         parts.append(str(given.window))
-    if given.purpose:
-        parts.append(f"purpose {given.purpose}")
+    parts.append(f"purpose {given.purpose}")
     parts.append(f"for {', '.join(given.faults)} on {', '.join(given.targets)}")
     if given.approval:
         parts.append("with a second signature (consent.approval)")
@@ -286,6 +285,8 @@ def consent(site: InventoryFile) -> str:
 def warnings(site: InventoryFile) -> Iterator[str]:
     """Yield valid settings that limit what a run proves, or that apply to no test."""
     from pytest_pveha.cli.named_tests import unknown_tests
+    from pytest_pveha.terms.left_out import NO_TEST_GUESTS
+    from pytest_pveha.terms.production import never_crashes
     from pytest_pveha.terms.site_size import too_large
 
     yield from unknown_tests(site)
@@ -293,6 +294,8 @@ def warnings(site: InventoryFile) -> Iterator[str]:
         yield f"the inventory has {size}; runs may be slow, and may end with “can't tell”"
     if site.model.standby is not None:  # the rest is about tests that don't apply to it
         return
+    if never_crashes(site.production) and site.model.test_guests is None:
+        yield f"test_guests: missing, so no node goes down while guests run. {NO_TEST_GUESTS().remedy}"
     yield from _power_warnings(site)
     if site.model.backup is not None and site.model.backup.pbs is None and not site.simulated:
         yield "backup.pbs: missing, so the backup server itself isn't checked; if you have one, add a read-only token"

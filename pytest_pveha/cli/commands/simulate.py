@@ -74,7 +74,7 @@ def _first_command(copy: str, consent: Consent | None) -> str:
     """Return the command that rehearses what the site's consent allows. The copy has the same consent."""
     from pytest_pveha.terms.purposes import NIGHT, OF_UPDATES
 
-    if consent is None or consent.purpose is None:
+    if consent is None:
         return f"pveha run {copy} --pveha-scope covering"
     if consent.purpose == NIGHT:
         return f"pveha run {copy} --pveha-scope {consent.scope or 'covering'}"

@@ -101,7 +101,7 @@ def _renews_record(options: argparse.Namespace, inventory: InventoryFile) -> boo
     from pytest_pveha.acceptance.earlier_records import record_folders
 
     consent = inventory.model.consent
-    if consent is not None and consent.purpose in (UPDATE, None) and not _asks_for_consent(options):
+    if consent is not None and consent.purpose == UPDATE and not _asks_for_consent(options):
         return False
     return options.fence != NONE and bool(record_folders(options.reports / inventory.name))
 

@@ -17,6 +17,7 @@ _FIRST, _FEWEST = 9100, 40
 
 def propose(source: Source, draft: Draft) -> None:
     """Add VMIDs for test guests, which tests crash instead of production. Without HA guests, add what they prove."""
+    draft.put("production", value="spare")
     with draft.reading("test_guests"):
         for_vm_disks = [
             storage for storage in source.storages.values() if storage.allocates and "images" in storage.content
@@ -28,6 +29,7 @@ def propose(source: Source, draft: Draft) -> None:
         ]
         if not (usable := shared or replicable):
             draft.note("test_guests", line="left out, because no shared or replicated storage takes new disks of VMs")
+            draft.note("test_guests", line="Without test guests, a run takes no node down while guests run.")
             return
         if has_no_ha_guests:
             _propose_proofs(source, draft, shared, usable[0])
@@ -36,7 +38,6 @@ def propose(source: Source, draft: Draft) -> None:
         first, restore_vmids = max(_FIRST, high + 1), range(low, high + 1)
         count = max(_FEWEST, len(draft.get("nodes")) * len(for_vm_disks))
         draft.put("test_guests", "ids", value=free_range(source, first, count, restore_vmids), guess="free numbers")
-        draft.put("production", value="spare")
         if has_no_ha_guests:
             draft.bridges_for_vlans = _bridges_for_vlans(source)
 

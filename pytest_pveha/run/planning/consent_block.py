@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from pytest_pveha.inventory.people import Consent
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.run.planning.proposed_consent import ALL, ProposedConsent
-from pytest_pveha.terms.production import MODES
+from pytest_pveha.terms.production import MODES, never_crashes
 from pytest_pveha.terms.purposes import PURPOSES
 
 _NO_APPROVER = "  granted_by:   # who allows it"
@@ -65,7 +65,7 @@ def _faults(consent: ProposedConsent) -> Iterator[str]:
 
 def _guests(consent: ProposedConsent) -> Iterator[str]:
     """Yield the YAML lines that say what may happen to production guests."""
-    if consent.production is not None:
+    if not (consent.is_for_standby and never_crashes(consent.production)):  # a drill only restores
         yield f"  production: {consent.production}  # {MODES[consent.production]}"
     if consent.clean_stops:
         yield f"  clean_stops: {_list(consent.clean_stops)}  # they are restarted or shut down"
@@ -86,16 +86,10 @@ def _guests(consent: ProposedConsent) -> Iterator[str]:
 
 
 def _first_loss(consent: ProposedConsent) -> Iterator[str]:
-    """Yield the line ``after_first_loss``, with a comment unless the present consent has chosen the value."""
-    if consent.after_first_loss is None:
-        return
-    line = f"  after_first_loss: {consent.after_first_loss}"
-    if consent.present is not None and consent.present.after_first_loss is not None:
-        yield line
-    elif consent.window is not None:
-        yield f"{line}  # nobody is there to be asked"
-    else:
-        yield f"{line}  # or ask, if somebody watches the run"
+    if consent.after_first_loss == "ask":
+        yield "  after_first_loss: ask  # or continue, if nobody watches the run"
+    elif consent.after_first_loss == "continue":
+        yield "  after_first_loss: continue"
 
 
 def _inherited_limits(present: Consent) -> Iterator[str]:

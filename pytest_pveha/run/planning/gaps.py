@@ -180,6 +180,7 @@ def _nodes(
     # what a readiness check has found comes first, because no consent removes it
     of_the_gate = {why.code for why in known.gate.narrow}
     not_ready = {node: why for node, why in unfit.items() if why.code in of_the_gate}
+    no_test_guests = next((why for why in obstacles.values() if why.code == left_out.NO_TEST_GUESTS.name), None)
     for node in known.inventory.model.nodes:
         tests_for_node = [test for test in power_losses if test.pin.node in ("", node)]
         if not grants(known.inventory, target=node):
@@ -187,7 +188,7 @@ def _nodes(
         elif why := not_ready.get(node) or not_emptied.get(node) or unfit.get(node):
             yield node, why
         elif not tests_for_node:
-            yield node, NOT_LOST(node)
+            yield node, no_test_guests or NOT_LOST(node)
         elif all(test.id in obstacles for test in tests_for_node):
             yield node, obstacles[tests_for_node[0].id]
 

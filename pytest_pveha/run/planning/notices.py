@@ -110,7 +110,7 @@ def first_loss_notice(inventory: InventoryFile, history: History, tests: Sequenc
     noun = "test" if later_tests == 1 else "tests"
     # the advice comes first, because a full screen keeps only one line
     return (
-        "add `after_first_loss: continue` to the consent if nobody watches the run. It asks after this cluster's "
+        "set `after_first_loss: continue` in the consent if nobody watches the run. It asks after this cluster's "
         f"first loss of a node whether to go on, and without a terminal it ends there, {later_tests} {noun} early"
     )
 

@@ -15,7 +15,7 @@ import pytest
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PvehaError, SiteError
 from pytest_pveha.inventory import InventoryFile, grants
-from pytest_pveha.inventory.consent import price_refusal, purpose_refusal, unnamed_purpose
+from pytest_pveha.inventory.consent import price_refusal, purpose_refusal
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.results.report.plan import PlanPage
 from pytest_pveha.results.report.repairs import repair_lines
@@ -56,7 +56,6 @@ from pytest_pveha.run.planning.proposed_consent import (
     ALL,
     ConsentRequest,
     ProposedConsent,
-    goes_on_unasked,
     lacks_stops,
     proposed_consent,
 )
@@ -401,7 +400,7 @@ class Preview:
             warnings=[*findings.warnings, *left_ha(guests_before, self._inventory.found)],
             risks=all_risks,
             short_window=self._short_window(document, proposed),
-            notices=list(self._notices(document, consent_check)),
+            notices=list(self._notices(document)),
             remarks=[*guest_remarks(self._inventory, guests_before), *findings.remarks],
             replaces_window=proposed is not None,
             proposes=self._proposes_consent and consent_check.lacks_consent,
@@ -415,29 +414,16 @@ class Preview:
         seconds = longest(self._estimate(document).seconds)
         return short_window(preset_of(self._config), self._inventory, seconds, proposed)
 
-    def _notices(self, document: RunPlan, consent_check: _ConsentCheck) -> Iterator[str]:
+    def _notices(self, document: RunPlan) -> Iterator[str]:
         """Yield the plan's practical notes, such as fencing e-mails, or a question during the run."""
         yield from fencing_mails(document, self._injecting)
         if not self._inventory.updating:  # an update stops at such a node
             yield from notice_of_next_node(self._running)
         yield from self._findings.notices
-        if not self._proposal_waives_question():
-            tests = [test for test in self._running if suits_scene(test, self._findings.scene)]
-            if notice := first_loss_notice(self._inventory, self._asked.history, tests):
-                yield notice
-        if consent_check.needs_consent and not self._proposes_consent:
-            notice = unnamed_purpose(self._inventory, self._asked.purpose)
-            if notice:
-                yield notice
+        tests = [test for test in self._running if suits_scene(test, self._findings.scene)]
+        if notice := first_loss_notice(self._inventory, self._asked.history, tests):
+            yield notice
         yield from unmatched(self._inventory)
-
-    def _proposal_waives_question(self) -> bool:
-        """Return whether the site's first consent, as proposed, lets the run go on unasked after a node's loss."""
-        if self._inventory.model.consent is not None:
-            return False
-        if self._standing_window:  # a recurring consent is for unattended runs
-            return True
-        return self._proposes_consent and goes_on_unasked(self._inventory, self._asked.purpose)
 
     def _advises_proposal(self, consent_check: _ConsentCheck) -> bool:
         """Return whether the run needs a new consent, or the user has asked for a recurring one."""

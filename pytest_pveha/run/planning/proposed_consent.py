@@ -80,7 +80,7 @@ class ProposedConsent:
     targets: tuple[str, ...]
     site_reset: bool
     combined: bool
-    production: Mode | None
+    production: Mode
     clean_stops: tuple[str, ...]
     stops_for_memory: tuple[str, ...]
     restart_once: tuple[str, ...]
@@ -149,7 +149,7 @@ def proposed_consent(
         targets=_targets(inventory, hit, request),
         site_reset=any(test.site_reset for test in tests),
         combined=any(test.combined for test in tests),
-        production=inventory.production if model.test_guests else None,
+        production=inventory.production,
         clean_stops=stops.clean_stops,
         stops_for_memory=stops.stops_for_memory,
         restart_once=stops.restart_once,
@@ -162,11 +162,6 @@ def proposed_consent(
         new_stops=tuple(sorted(_lacking_stops(model.consent, _evacuations(plan)) - inventory.must_keep_running)),
         is_for_nights=nights is not None,
     )
-
-
-def goes_on_unasked(inventory: InventoryFile, purpose: str) -> bool:
-    """Return whether the consent for a single run lets it go on after the first loss of a node."""
-    return purpose in OF_ACCEPTANCES and never_crashes(inventory.production)
 
 
 def families_asked(plan: RunPlan, *, hands_over: bool) -> set[str]:
@@ -302,10 +297,16 @@ def _stay_down(inventory: InventoryFile, scene: PlanScene, names: Mapping[str, s
 
 
 def _after_first_loss(inventory: InventoryFile, request: ConsentRequest) -> Literal["ask", "continue"] | None:
+    """Return ``ask`` before production crashes a second time, unless the owner has chosen. None leaves the default."""
     written = inventory.written.consent
-    if written is not None and written.after_first_loss is not None:
-        return written.after_first_loss
-    return "continue" if request.standing or goes_on_unasked(inventory, request.purpose) else None
+    is_chosen = written is not None and "after_first_loss" in written.model_fields_set
+    if request.standing and not (written and written.is_standing):  # nobody watches a job
+        return None
+    if written is not None and is_chosen and written.after_first_loss == "ask":
+        return "ask"
+    if never_crashes(inventory.production) or inventory.simulated or request.standing:
+        return None
+    return "continue" if is_chosen else "ask"
 
 
 def _needed_stops(evacuations: Iterable[EmptiedNode]) -> _Stops:

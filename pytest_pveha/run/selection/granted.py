@@ -29,7 +29,7 @@ def grants_more_tests(inventory: InventoryFile, family: str) -> bool:
     It doesn't if it is for a narrower purpose, for a signed plan, or for a limited downtime.
     """
     consent = inventory.model.consent
-    if consent is None or consent.purpose not in (None, NIGHT) or consent.approval or consent.max_downtime:
+    if consent is None or consent.purpose != NIGHT or consent.approval or consent.max_downtime:
         return False
     return grants(inventory, fault=family)
 

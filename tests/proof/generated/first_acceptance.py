@@ -24,8 +24,8 @@ from tests.support.warm_start import Ended
 
 _ALLOW = re.compile(r"^To allow (?:all of )?that, run: pveha (.*)", re.MULTILINE)
 ACCEPT = re.compile(r"pveha (acceptance \S+ --accept \S+)")
-_GO_ON = "after_first_loss: continue"
-"""Where production crashes, the run asks whether to go on. The plan names this line as the yes without a terminal."""
+_ASK = "after_first_loss: ask"
+"""Where production crashes, the proposed consent has this line. Its comment says what to write without a terminal."""
 _MOST_PLANS = 4
 _SLOW = 2 / 3
 """The share of its RTO from which a guest may miss it if its node is CRM master."""
@@ -84,7 +84,7 @@ class FirstAcceptance:
         assert "\nconsent:\n" in planned.out, "The plan proposes no consent."
         text = " ".join(planned.out.split())
         self.is_told_of_rejection = "Correct what stands in the way" in text
-        return signed(planned.out) + (f"\n  {_GO_ON}" if f"`{_GO_ON}`" in text else "")
+        return signed(planned.out).replace(_ASK, "after_first_loss: continue")
 
     def play(self) -> None:
         """Type the ordered command, and the ``--accept`` that it prints."""

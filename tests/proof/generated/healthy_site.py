@@ -91,6 +91,7 @@ class Site:
             "cluster": {"name": f"seed-{self.seed}"},
             "nodes": self.nodes,
             "guests": hidden,
+            "production": "all",
             "objectives": {"tiers": {"any": {"rto": f"{self.rto} min"}}},
             **self.blocks,
             "simulator": self.simulator,

@@ -30,7 +30,7 @@ def test_the_record_lacks_exactly_what_the_plan_has_named(seed: int, production:
         site.write_inventory(inventory)
 
         announced = grant(site, inventory)
-        add_to_consent(site, after_first_loss="continue")  # the plan names this line, but doesn't propose it here
+        add_to_consent(site, after_first_loss="continue")  # the plan proposes to ask
         assert gaps_of(site, ordered_run(site)) == announced
         if seed in EQUIPPED:
             assert announced == set()

@@ -61,6 +61,8 @@ def consent(**more: Any) -> dict[str, Any]:
             "cluster": "pveha-sim",
             "granted_by": "J. Doe",
             "ticket": "CHG-1",
+            "purpose": "night",
+            "production": "all",
             "not_before": "2020-01-01T00:00:00Z",
             "not_after": "2999-01-01T00:00:00Z",
             "faults": list(FAULT_KINDS),

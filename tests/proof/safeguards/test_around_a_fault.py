@@ -52,7 +52,9 @@ def test_no_fault_is_injected_without_consent(narrower: dict) -> None:
 
 def test_no_fault_is_injected_against_the_interlock() -> None:
     """Only the interlock knows that the node has a guest which nobody has permitted to go down."""
-    night = Night(guest(110), blocks={"production": "all", "consent": GRANTED | {"bystanders": []}})
+    night = Night(
+        guest(110), blocks={"production": "all", "consent": GRANTED | {"bystanders": [], "production": "all"}}
+    )
     with pytest.raises(PreflightRefused) as caught, reboot(night):
         pass
     assert (codes(caught), planned(night)) == ({"bystander-would-go-down"}, [])

@@ -60,6 +60,7 @@ def played(
             "cluster": {"name": "field"},
             "nodes": {"pve1": {}, "pve2": {}, "pve3": {}},
             "find_guests": {"tier": "gold"},
+            "production": "all",
             "objectives": {"tiers": {"gold": {"rto": "6 min"}}},
             "simulator": {"links": 2, "guests": guests, "bonds": GUESTS_BOND, "defects": defects, **simulator},
             **(blocks or {}),

@@ -71,8 +71,9 @@ def rack_with(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., Rack]]:
                 "cluster": {"name": "orcl"},
                 "nodes": {name: {"bmc": {"driver": driver}} for name in ("pve1", "pve2", VICTIM)},
                 "guests": [{"id": "vm:101", "tier": "gold", "preferred_node": "pve1"}],
+                "production": "all",
                 "objectives": {"tiers": {"gold": {"rto": "5 min"}}},
-                "consent": CONSENT | {"faults": ["power"]} | (consent or {}),
+                "consent": CONSENT | {"faults": ["power"], "production": "all"} | (consent or {}),
                 "simulator": {"boot_seconds": 40, "bmcs": [{"vendor": "idrac", **bmc}]},
             }
             (place.folder / "site.yml").write_text(json.dumps(inventory))

@@ -58,7 +58,7 @@ def test_strong(nodes, guests, faults, run):
 OLD_CONSENT = {
     "destructive": True, "cluster": "pveha-sim", "granted_by": "A. Owner", "ticket": "CHG-1", "targets": "all",
     "not_before": "2020-01-01T00:00:00+00:00", "not_after": "2020-01-02T00:00:00+00:00",
-    "faults": ["network", "storage"], "site_reset": True, "bystanders": "all",
+    "faults": ["network", "storage"], "site_reset": True, "bystanders": "all", "purpose": "night", "production": "all",
 }  # fmt: skip
 
 

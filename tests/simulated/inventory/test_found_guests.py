@@ -49,6 +49,7 @@ CONSENT = {
     "cluster": "lab",
     "granted_by": "Operations",
     "ticket": "CHG-1",
+    "purpose": "night",
     "not_before": "2026-01-01T00:00:00Z",
     "not_after": "2027-01-01T00:00:00Z",
     "faults": ["power"],

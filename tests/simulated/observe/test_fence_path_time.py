@@ -39,6 +39,7 @@ def large(here: Place) -> tuple[float, list[dict[str, Any]]]:
         "cluster": {"name": "large"},
         "nodes": {name: {"room": "a"} for name in NODES},
         "guests": [{"id": "vm:101", "tier": "gold", "preferred_node": NODES[0]}],
+        "production": "all",
         "objectives": {"tiers": {"gold": {"rto": "5 min"}}},
         "simulator": {"bmcs": bmcs},
     }

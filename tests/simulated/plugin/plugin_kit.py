@@ -25,6 +25,7 @@ guests:
   - {id: "vm:101", name: web, tier: gold, preferred_node: pve1}
   - {id: "vm:102", name: db, tier: gold, preferred_node: pve2}
   - {id: "vm:103", name: mail, tier: gold, preferred_node: pve3}
+production: all
 objectives: {tiers: {gold: {rto: 8 min}}, settle: 20 min}
 evidence: {operator: tests, signer: tests@pveha.invalid}
 simulator: {seed: 1, boot_seconds: 20, guest_boot_seconds: 5}

@@ -15,6 +15,7 @@ pytestmark = pytest.mark.slow
 CONSENT = {
     **{"destructive": True, "cluster": "pveha-sim", "granted_by": "J. Doe", "ticket": "CHG-1"},
     **{"not_before": "2020-01-01T00:00:00Z", "not_after": "2020-01-01T08:00:00Z"},
+    **{"purpose": "night", "production": "all"},
     **{"faults": ["power", "process", "guest"], "targets": ["all"], "never_touch": {"nodes": ["pve3"]}},
 }
 

@@ -288,6 +288,7 @@ nodes:
     bmc: {{address: 127.0.0.1, port: {closed_port()}, user: root, password: env:BMC}}
 guests:
   - {{id: "vm:101", name: shop, tier: gold, probes: [{{tcp: {{host: 127.0.0.1, port: {closed_port()}}}}}]}}
+production: all
 objectives: {{tiers: {{gold: {{rto: 5 min}}}}}}
 """
 
@@ -299,6 +300,7 @@ def test_unreachable_site(bench: Bench) -> None:
     now = datetime.now(UTC).replace(microsecond=0)
     consent = (
         "consent: {destructive: true, cluster: prod1, granted_by: Anna, ticket: CHG-1, faults: [power], targets: all,\n"
+        "  purpose: night, production: all,\n"
         f"  node_digest: 'sha256:{'0' * 64}',\n"
         f"  not_before: '{now.isoformat()}', not_after: '{(now + timedelta(hours=4)).isoformat()}'}}\n"
     )

@@ -23,6 +23,7 @@ CONSENT = {
     "cluster": "pveha-sim",
     "granted_by": "Operations",
     "ticket": "CHG-1",
+    "purpose": "night",
     "not_before": "2026-01-01T00:00:00Z",
     "not_after": "2099-01-01T00:00:00Z",
     "faults": ["power", "process", "test-guests"],
@@ -228,6 +229,17 @@ def test_no_room_for_test_guests_is_one_refusal_before_anything_is_touched(
     done = whole_run.ended(here.inventory(blocks, **simulator), here, suites=POWER_LOSS)
     assert (done.returncode, done.output.count(lack)) == (6, 1), done.output
     assert not list(here.reports.rglob("journal.jsonl"))
+
+
+@pytest.mark.slow
+def test_by_default_no_node_goes_down_without_test_guests(here: Place) -> None:
+    inventory = here.inventory()
+    inventory.write_text(inventory.read_text().replace("production: all\n", ""))
+    done, planned = plan(inventory, here, "--pveha-preset=quick")
+    assert "test_guests" in done.output
+    assert planned["tests"] == []
+    left_out = {row["id"].partition("[")[0]: row["finding"]["code"] for row in planned["not_granted"]}
+    assert left_out["suites/nodes/test_power_loss.py::test_power_loss_of_one_node"] == "no-test-guests"
 
 
 @pytest.mark.slow

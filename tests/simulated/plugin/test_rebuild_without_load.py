@@ -16,6 +16,8 @@ OLDER_CONSENT = {
     "destructive": True,
     "granted_by": "A. Owner",
     "ticket": "CHG-1",
+    "purpose": "night",
+    "production": "all",
     "not_before": "2026-01-01T00:00:00+00:00",
     "not_after": "2026-01-03T00:00:00+00:00",
     "faults": ["storage"],

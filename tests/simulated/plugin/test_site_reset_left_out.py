@@ -12,7 +12,7 @@ pytestmark = pytest.mark.usefixtures("file_in_process")
 CONSENT = {
     "destructive": True, "cluster": "pveha-sim", "granted_by": "A. Owner", "ticket": "CHG-1", "targets": "all",
     "not_before": "2020-01-01T00:00:00+00:00", "not_after": "2020-01-02T00:00:00+00:00",
-    "faults": ["network"], "bystanders": "all",
+    "faults": ["network"], "bystanders": "all", "purpose": "night", "production": "all",
 }  # fmt: skip
 
 

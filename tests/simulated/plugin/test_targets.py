@@ -19,6 +19,8 @@ CONSENT = {
     "cluster": "pveha-sim",
     "granted_by": "ops",
     "ticket": "T1",
+    "purpose": "night",
+    "production": "all",
     "not_before": "2026-01-01T00:00:00Z",
     "not_after": "2026-01-03T00:00:00Z",
     "faults": ["power"],

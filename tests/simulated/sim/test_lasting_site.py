@@ -12,6 +12,7 @@ INVENTORY = {
     "cluster": {"name": "office"},
     "nodes": {"pve1": {}, "pve2": {}, "pve3": {}},
     "guests": [{"id": "vm:101", "tier": "gold"}],
+    "production": "all",
     "objectives": {"tiers": {"gold": {"rto": "6 min"}}},
     "simulator": {},
 }

@@ -14,6 +14,8 @@ CONSENT = {
     "cluster": "lab",
     "granted_by": "J. Doe",
     "ticket": "CHG-1",
+    "purpose": "night",
+    "production": "all",
     "not_before": "2020-01-01T00:00:00Z",
     "not_after": "2099-01-01T00:00:00Z",
     "targets": "all",

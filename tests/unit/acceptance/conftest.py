@@ -54,6 +54,7 @@ class Lab:
             "cluster": {"name": "lab"},
             "nodes": {node: {} for node in NODES},
             "guests": [{"id": "vm:101", "tier": "gold"}, {"id": "vm:102", "tier": "gold"}],
+            "production": "all",
             "objectives": {"tiers": {"gold": {"rto": "5 min"}, "silver": {"rto": "8 min"}}},
             "simulator": {},
         }

@@ -291,7 +291,8 @@ def test_a_node_that_couldnt_be_read_is_still_missing(lab: Lab) -> None:
 
 
 def test_a_node_without_guests_cant_be_proven_until_it_has_one(lab: Lab) -> None:
-    del lab.blocks["test_guests"], lab.blocks["production"]
+    del lab.blocks["test_guests"]
+    lab.blocks["production"] = "all"
     idle = ha_guests.unproven("pve3", why="it runs no HA guest")
     lab.run(more=(Entry("plan", {"unfit_nodes": [idle.to_json()]}),))
     assert (open_(lab)["pve2"], open_(lab)["pve3"]) == (State.MISSING, State.UNPROVABLE)

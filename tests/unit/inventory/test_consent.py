@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.inventory import InventoryFile, consent_refusal, grants, load, node_digest
-from pytest_pveha.inventory.consent import price_refusal, purpose_refusal, unnamed_purpose
+from pytest_pveha.inventory.consent import price_refusal, purpose_refusal
 from pytest_pveha.terms.purposes import PURPOSES
 from pytest_pveha.terms.run_plan import GuestPrice, Price
 from tests.support.inventory_texts import CONSENT, REAL, SIMULATED
@@ -212,7 +212,7 @@ def test_digest_is_of_the_set_of_names() -> None:
 @pytest.mark.parametrize(
     ("keys", "allowed"),
     [
-        ("", set(PURPOSES)),
+        ("", {"quick"}),
         ("purpose: quick", {"quick"}),
         ("purpose: acceptance", {"quick", "acceptance"}),
         ("purpose: night", {"quick", "acceptance", "night"}),
@@ -226,8 +226,6 @@ def test_a_consent_allows_its_purpose_and_nothing_wider(tmp_path: Path, keys: st
     """All runs have the largest scope, which adds no test to the preset."""
     site = site_of(tmp_path, REAL + FULL.replace("ticket:", f"{keys}\n  ticket:"))
     assert {purpose for purpose in PURPOSES if purpose_refusal(site, purpose, "all") is None} == allowed
-    noticed = {purpose for purpose in PURPOSES if unnamed_purpose(site, purpose)}
-    assert noticed == (set() if keys else set(PURPOSES) - {"quick"})
 
 
 @pytest.mark.parametrize(
@@ -244,6 +242,24 @@ def test_a_consent_limits_each_guests_downtime(tmp_path: Path, consent: str, dow
     price = Price((GuestPrice(id="vm:101", downtime=1), GuestPrice(id="vm:102", downtime=downtime)))
     refusal = price_refusal(site_of(tmp_path, REAL + consent), price) or ""
     assert re.findall(r"vm:\d+", refusal) == ["vm:102"] * is_refused
+
+
+@pytest.mark.parametrize(
+    ("in_inventory", "in_consent", "mode", "is_refused"),
+    [
+        ("", "", "spare", False),
+        ("", "  production: all\n", "spare", False),
+        ("production: all\n", "", "all", True),
+        ("production: all\n", "  production: once\n", "all", True),
+        ("production: all\n", "  production: all\n", "all", False),
+    ],
+)
+def test_a_crash_must_be_written_in_inventory_and_consent(
+    tmp_path: Path, in_inventory: str, in_consent: str, mode: str, is_refused: bool
+) -> None:
+    site = site_of(tmp_path, REAL + in_inventory + FULL + in_consent)
+    assert site.production == mode
+    assert (asked(site) or "").startswith("site.yml: consent.production") is is_refused
 
 
 def test_without_a_consent_a_plan_may_choose_any_target(tmp_path: Path) -> None:

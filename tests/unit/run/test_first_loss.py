@@ -18,9 +18,7 @@ from pytest_pveha.run.run import Run
 from tests.support.fake_site import FakeObserver, fake_observer
 
 
-def run_with(
-    *hit: str, kind: str = "PowerCut", wish: str | None = None, simulated: bool = False, proven: str = ""
-) -> Run:
+def run_with(*hit: str, kind: str = "PowerCut", wish: str = "ask", proven: str = "") -> Run:
     """A run in which faults of that class hit during these tests."""
     lines = []
     for number, test in enumerate(hit):
@@ -31,7 +29,7 @@ def run_with(
     return cast(
         "Run",
         SimpleNamespace(
-            declared=SimpleNamespace(model=SimpleNamespace(consent=consent), simulated=simulated),
+            declared=SimpleNamespace(model=SimpleNamespace(consent=consent)),
             asked=SimpleNamespace(history=SimpleNamespace(proofs=proofs)),
             journal=SimpleNamespace(lines=lines),
         ),
@@ -46,14 +44,12 @@ def run_with(
         (run_with("b", "a"), False),
         (run_with("a", kind="GuestKilled"), False),
         (run_with("a", wish="continue"), False),
-        (run_with("a", simulated=True), False),
-        (run_with("a", simulated=True, wish="ask"), True),
         (run_with("a", proven="power-cut"), False),
         (run_with("a", proven="guest-killed"), True),
     ],
 )
 def test_only_the_first_loss_is_asked_about(run: Run, asks: bool) -> None:
-    """On a real site without an accepted loss of a node, and where the inventory says so."""
+    """On a site without an accepted loss of a node, and where the consent says so."""
     assert is_first_loss(run, {"a", None}) is asks
 
 

@@ -18,7 +18,7 @@ from tests.unit.run.selection.stand_ins import stand_in
 PROVEN = History(proofs=(Proof(Cell("power-cut", "", "pve1"), "2026-03-01", "a"),))
 
 
-def site(wish: str | None) -> Any:
+def site(wish: str) -> Any:
     return SimpleNamespace(simulated=False, model=SimpleNamespace(consent=SimpleNamespace(after_first_loss=wish)))
 
 
@@ -32,18 +32,18 @@ KILL, CUT, CRASH = breaking("guest-killed", "kill"), breaking("power-cut", "cut"
 @pytest.mark.parametrize(
     ("wish", "history", "tests", "said"),
     [
-        (None, History(), [KILL, CUT, CRASH], True),
+        ("ask", History(), [KILL, CUT, CRASH], True),
         ("continue", History(), [KILL, CUT, CRASH], False),
-        (None, PROVEN, [KILL, CUT, CRASH], False),
-        (None, History(), [KILL, CUT, CUT], False),
-        (None, History(), [KILL], False),
+        ("ask", PROVEN, [KILL, CUT, CRASH], False),
+        ("ask", History(), [KILL, CUT, CUT], False),
+        ("ask", History(), [KILL], False),
     ],
 )
-def test_it_is_said_if_tests_would_be_left(wish: str | None, history: History, tests: list[Any], said: bool) -> None:
+def test_it_is_said_if_tests_would_be_left(wish: str, history: History, tests: list[Any], said: bool) -> None:
     assert (first_loss_notice(site(wish), history, tests) is not None) is said
 
 
 def test_a_full_screen_keeps_the_advice() -> None:
-    notice = first_loss_notice(site(None), History(), [CUT, CRASH])
+    notice = first_loss_notice(site("ask"), History(), [CUT, CRASH])
     assert notice is not None
     assert "`after_first_loss: continue`" in short(notice, COLUMNS)

@@ -28,6 +28,7 @@ SITE = {
     "cluster": {"name": "plant"},
     "nodes": {name: {} for name in NODES},
     "guests": GUESTS,
+    "production": "all",
     "objectives": {"tiers": {"gold": {"rto": "6 min"}}},
     "ceph": {},
     "backup": {"storage": "pbs1"},

@@ -111,6 +111,7 @@ def stock_site() -> dict[str, Any]:
         "cluster": {"name": "stock"},
         "nodes": {f"pve{number}": {} for number in (1, 2, 3)},
         "find_guests": {"tier": "gold"},
+        "production": "all",
         "objectives": {"tiers": {"gold": {"rto": "6 min"}}},
         "ceph": {},
         "simulator": {"node_memory": "256 GiB", "guests": guests},

@@ -28,6 +28,7 @@ REAL_SITE = {
     "cluster": {"name": "pveha-sim", "api": API},
     "nodes": NODES,
     "guests": [{"id": "vm:101", "tier": "gold", "probes": [{"agent": True}]}],
+    "production": "all",
     "objectives": {"tiers": {"gold": {"rto": "6 min"}}},
 }
 """A simulated site needs no second signature. This one is only planned with --no-connect."""

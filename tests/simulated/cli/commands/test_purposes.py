@@ -23,7 +23,7 @@ NOT_PROVEN = 6
 CONSENT = {
     "destructive": True, "cluster": "pveha-sim", "granted_by": "A. Owner", "ticket": "CHG-7", "targets": "all",
     "not_before": "2020-01-01T00:00:00+00:00", "not_after": "2020-01-02T00:00:00+00:00",
-    "faults": list(FAULT_KINDS), "bystanders": "all",
+    "faults": list(FAULT_KINDS), "bystanders": "all", "purpose": "night", "production": "all",
 }  # fmt: skip
 SATURDAYS = {"window": {"days": ["sat"], "opens": "22:00", "closes": "04:00", "zone": "UTC"}}
 POWER_LOSS = str(whole_run.ROOT / "suites" / "nodes" / "test_power_loss.py")
@@ -114,7 +114,6 @@ def test_the_advised_command_gives_a_consent_for_the_refused_run(here: Place) ->
     here.inventory({"consent": proposed(asked.out) | {"granted_by": "A. Owner", "ticket": "CHG-8"}})
     done = here.type("run", SITE, *selection)
     assert done.returncode == 0, done.output
-    assert "wider than the quick preset" not in done.output
 
 
 @pytest.mark.slow
@@ -125,11 +124,9 @@ def test_reading_and_healing_need_no_purpose(here: Place) -> None:
 
 
 @pytest.mark.slow
-def test_a_consent_without_a_purpose_grants_a_wider_run_and_the_run_says_so(here: Place) -> None:
-    grant(here)
-    done = here.type("run", SITE, "-k", "killed and 101")
-    assert done.returncode == 0, done.output
-    assert "wider than the quick preset" in done.output
+def test_a_consent_without_a_purpose_grants_no_more_than_the_quick_preset(here: Place) -> None:
+    here.inventory({"consent": {key: value for key, value in CONSENT.items() if key != "purpose"}})
+    assert refusal(here, "run", SITE, "-k", "killed and 101")[:2] == ["plan", SITE]
 
 
 @pytest.mark.slow

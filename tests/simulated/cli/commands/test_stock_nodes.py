@@ -23,6 +23,7 @@ SMALL = {
     "cluster": {"name": "pveha-sim"},
     "nodes": {"pve1": {}, "pve2": {}, "pve3": {}},
     "guests": [{"id": "vm:101", "tier": "gold", "preferred_node": "pve1"}],
+    "production": "all",
     "objectives": {"tiers": {"gold": {"rto": "5 min"}}},
 }
 STOCK = {"missing_tools": ["ipmitool"]}

@@ -99,13 +99,11 @@ def test_a_consent_for_updates_alone_grants_no_more_than_it_did_and_the_run_says
         return {name.partition("::")[2].partition("[")[0] for name in ids if "::" in name}
 
     inventory, written = json.loads((site.folder / SITE).read_text()), records(site)
-    del inventory["consent"]["purpose"]
+    inventory["consent"]["purpose"] = "update"
     site.write_inventory(inventory)
     site.type("update", SITE, "--json", "plan.json", limit=LIMIT)
     assert tests_in(site.folder / "plan.json") == {"test_update_of_one_node", "test_power_loss_of_one_node"}
 
-    inventory["consent"]["purpose"] = "update"
-    site.write_inventory(inventory)
     *_, master = (event["node"] for event in site.truth if event["kind"] == "master")
     first = min({"pve1", "pve2", "pve3"} - {master})  # either survivor may have won the manager's lock
     ended, truth = update(site)

@@ -25,7 +25,6 @@ ALIKE = RecordNeeds(stands_for={"pve3": frozenset(NODES)})
         ("update-and-acceptance", [], True, True),
         ("update-and-acceptance", ["--fence", "none"], True, False),
         ("update", [], True, False),
-        (None, [], True, False),
         ("update", ["--plan"], True, False),
         ("update", ["--consent"], True, True),
         ("update", ["--consent"], False, False),

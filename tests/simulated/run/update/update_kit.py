@@ -44,6 +44,7 @@ def small_site():
             "node_digest": "sha256:9e0ff8973b9ffcb27710733cb2fba78fe6679b65e61e380704a7294eef2ed3b6",
             "granted_by": "Operations",
             "ticket": "CHG-1",
+            "purpose": "update",
             "not_before": "2026-01-01T00:00:00Z",
             "not_after": "2026-01-03T00:00:00Z",
             "faults": ["maintenance", "test-guests", "guest-trials", "network-trials"],

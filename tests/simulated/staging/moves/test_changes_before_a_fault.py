@@ -31,7 +31,7 @@ HEALERS = [pytest.param("the run", marks=pytest.mark.slow), "pveha heal"]
 
 def night_with(*guests: dict, **spec) -> tuple[Night, Snapshot]:
     consent = CONSENT | {"cluster": "orcl", "faults": ["maintenance", "test-guests"], "bystanders": "all"}
-    night = Night(*guests, blocks={"production": "all", "consent": consent}, **spec)
+    night = Night(*guests, blocks={"production": "all", "consent": consent | {"production": "all"}}, **spec)
     night.site.clock.sleep(30)
     found = take_with_retries(night.observer)
     SnapshotLine("found", found.to_json()).write_to(night.observer.write)

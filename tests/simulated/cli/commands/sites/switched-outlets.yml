@@ -11,5 +11,6 @@ guests:
   - {id: "vm:101", tier: gold, preferred_node: pve1}
   - {id: "vm:102", tier: gold, preferred_node: pve2}
   - {id: "vm:103", tier: gold, preferred_node: pve3}
+production: all
 objectives: {tiers: {gold: {rto: 10 min}}}
 simulator: {boot_seconds: 60, pdus: true, bmcs: [{state: absent}]}

@@ -9,6 +9,7 @@ guests:
   - {id: "vm:101", name: erp, tier: gold, preferred_node: pve2}
 quorum_device: {host: 192.0.2.9}
 replication: {}
+production: all
 objectives: {tiers: {gold: {rto: 10 min, rpo: 20 min}}}
 simulator:
   links: 2
