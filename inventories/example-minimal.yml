@@ -22,4 +22,4 @@ production: spare
 
 objectives:
   tiers:
-    gold: {rto: 5 min}
+    gold: {rto: 10 min}

@@ -40,7 +40,7 @@ backup:
 
 objectives:
   tiers:
-    gold: {rto: 5 min}
+    gold: {rto: 6 min}
   restore_rto: 15 min
 
 # There is no signing_key, because the demo signs with a throw-away key.

@@ -60,7 +60,7 @@ backup:
 # A measurement passes only if its whole error interval meets the objective.
 objectives:
   tiers:
-    gold: {rto: 5 min}
+    gold: {rto: 6 min}
     silver: {rto: 8 min, rpo: 20 min} # the RPO limits the writes that a failover to a replica may lose
   restore_rto: 15 min
   settle: 20 min
@@ -73,7 +73,7 @@ evidence:
 # This block makes the site simulated.
 simulator:
   seed: 1
-  boot_seconds: 90 # with a slower boot, a reset of all nodes would miss the RTO of 5 min
+  boot_seconds: 90 # with a slower boot, a reset of all nodes would miss the RTO of 6 min
   version: "9.1.9"
   links: 2 # corosync links, each on its own NIC
   bonds: # each node has this bond, so guests survive the loss of a NIC

@@ -25,6 +25,8 @@ _SHUTDOWNS: Final = ("reboot", "shutdown", "unfinished-shutdown", "left")
 """The kinds of a node's loss that begin with somebody's command, unless the loss has a cause."""
 _GUESTS_RUN_ON: Final = ("ha-daemon", "watchdog")
 """The kinds that count from a minute before the node stops."""
+_CRASHES: Final = ("no-trace", "power-off", "kernel-crash", "self-fenced", "stopped-without-quorum")
+"""The kinds that surely aren't a shutdown, and take the guests along."""
 _SEARCH: Final = ".last-search.json"
 
 
@@ -70,12 +72,17 @@ def outage_row(outage: Mapping[str, Any], folder: str, runs: Sequence[SourceRun]
     """Return an outage of the incident.json in that folder as the record has it."""
     losses = outage["nodes"]
     was_shut_down = bool(losses) and all(loss.get("kind") in _SHUTDOWNS and not loss["cause"] for loss in losses)
-    failed_over = {loss["node"] for loss in losses if loss.get("fenced") and loss["kind"] not in _GUESTS_RUN_ON}
+    failed_nodes = set()
+    for loss in losses:
+        # a node that returns before its fence starts its guests itself
+        has_failed_alone = len(losses) == 1 and loss.get("kind") in _CRASHES
+        if has_failed_alone or (loss.get("fenced") and loss["kind"] not in _GUESTS_RUN_ON):
+            failed_nodes.add(loss["node"])
     restarts = []
     for guest in outage["guests"]:
         if guest.get("ran") and guest["rto"] is not None:
             at_least, at_most = guest["after"]
-            restarts.append(GuestRestart(guest["sid"], at_least or 0.0, at_most, guest["from"] in failed_over))
+            restarts.append(GuestRestart(guest["sid"], at_least or 0.0, at_most, guest["from"] in failed_nodes))
     return Incident(
         at=_moment(outage).isoformat(),
         headline=outage["headline"],

@@ -268,7 +268,7 @@ class GuestRestart:
     at_least: float
     at_most: float | None
     is_failover: bool
-    """Whether its node failed and was fenced, which is the case that a record gives a time for."""
+    """Whether its node failed alone or was fenced, which are the cases that a record gives a time for."""
 
 
 @dataclass(frozen=True)

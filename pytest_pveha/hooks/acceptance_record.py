@@ -49,7 +49,7 @@ def foresee_record(status: Status, foreseen: Mapping[str, Finding], tried: Colle
         # NOT_TRIED stays a gap: it is about what the guest needs on its recovery node, and not about its boot
         if has_boot_time and guest.id in gaps and gaps[guest.id].code != NOT_TRIED.name:
             del gaps[guest.id]  # the plan can't time its boot, but an earlier run has
-        if lack := site.lack_of_memory(guest.id):
+        if lack := site.lack_of_memory(guest.id) or site.late_before_its_boot(guest.id):
             gaps.setdefault(guest.id, lack)
     lost = sorted(site.nodes.difference(gaps))
     for node in gaps.keys() & tried:

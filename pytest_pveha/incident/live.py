@@ -27,7 +27,7 @@ from pytest_pveha.passes import one_pass
 from pytest_pveha.run.forecast import timing
 from pytest_pveha.terms.crashed_disks import mount_wait
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.ha_timers import RESET, ROUND
+from pytest_pveha.terms.ha_timers import FENCED, RESET, ROUND
 
 _SEARCH = 120.0
 """Seconds for one search of a journal, or for a BMC's log."""
@@ -154,6 +154,12 @@ def _forecast(outage: PastOutage, state: ClusterState, measured: timing.Measured
         noticed=state.ring.settles,
         lives_on=RESET if lived_until_reset else 0,
     )
+    node_ids = state.site.cluster.node_ids()
+    for loss in outage.losses:
+        is_lowest_id = node_ids.get(loss.node) == min(node_ids.values(), default=0)
+        if is_lowest_id and loss.fenced and loss.back < loss.fenced.at:  # it has counted the lock's time anew
+            earliest, latest = fence
+            fence = earliest, latest + FENCED[1]
     queues: dict[str | None, list[float]] = {}  # for each target node, the seconds of its start tasks so far
     for guest in sorted(outage.guests, key=lambda guest: guest.sid):
         if any(line.kind == "recovered" for line in guest.lines):

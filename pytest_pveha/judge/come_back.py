@@ -12,6 +12,7 @@ from pytest_pveha.judge.measures.durations import recovery_time
 from pytest_pveha.judge.one_test import verdict_on
 from pytest_pveha.judge.records import RunFacts
 from pytest_pveha.judge.recovery import GuestRecovery, with_needs, with_neighbours
+from pytest_pveha.judge.rejoins import with_rejoin
 from pytest_pveha.judge.shown_on_nodes import ShownOnNodes
 from pytest_pveha.judge.stored_come_back import ComeBack
 from pytest_pveha.judge.stored_tests import JudgedTest
@@ -85,7 +86,8 @@ class ComingBack:
                 boot = None  # it was measured with other hardware
             came_back = recovered_on.get(sid, set()).issuperset(guest.nodes)
             seen_to_work = evidence.of(sid, guest)
-            self._answers.append(GuestRecovery(sid, guest, times.failovers, boot, seen_to_work, doubt, came_back))
+            outlook = with_rejoin(guest, times.rejoins or {})
+            self._answers.append(GuestRecovery(sid, outlook, times.failovers, boot, seen_to_work, doubt, came_back))
         self._answers = list(with_needs(with_neighbours(self._answers)).values())
 
     def entries(self, levels: Levels) -> list[JudgedTest]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from math import ceil, inf
-from typing import Final
+from typing import Any, Final
 
 from pytest_pveha.judge import crowding
 from pytest_pveha.judge.needs import Needs, are_kept_apart
@@ -16,7 +16,7 @@ from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED
 from pytest_pveha.judge.stored_come_back import ComeBack, GuestComeBack, InTime
 from pytest_pveha.logbook.kinds import GuestOutlook, RecoveryTimes, Timed
 from pytest_pveha.terms import ha_timers
-from pytest_pveha.terms.come_back import MAY_MISS_RTO, SHORTER_WAITS, WOULD_MISS_RTO
+from pytest_pveha.terms.come_back import KEEP_OFF, MAY_MISS_RTO, NO_FAILBACK, SHORTER_WAITS, WOULD_MISS_RTO
 from pytest_pveha.terms.crashed_disks import mount_wait
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.grouping import grouped
@@ -27,9 +27,9 @@ _ELECTION: Final = ha_timers.MASTER_FENCED[1] - ha_timers.FENCED[1]
 
 
 def longest_failover(measured: Mapping[str, Timed] | None = None) -> float:
-    """Return the most seconds from a node's loss until HA starts its first guest. Any node may be CRM master.
+    """Return the most seconds from the loss of a node that stays off until HA starts its first guest.
 
-    HA's timers give the least that this can be, so no guest is proven within a shorter RTO.
+    Any node may be CRM master. HA's timers give the least that this can be, so no guest is proven within a shorter RTO.
     """
     failovers = [ha_timers.MASTER_FENCED[1] + ha_timers.STARTED[1]]
     for role, timed in (measured or {}).items():
@@ -91,14 +91,62 @@ class GuestRecovery:
 
     def _latest(self, *, is_stretched: bool) -> float:
         """A guest is back no sooner than what it needs, wherever that runs, because guests move."""
-        own = self._own_latest(is_stretched=is_stretched)
-        if not self.needed:
-            return own
-        return round(max(own, self._needs_are_back(is_stretched=is_stretched) + self.needs.resumes), 1)
+        not_before = self._needs_are_back(is_stretched=is_stretched) + self.needs.resumes if self.needed else 0.0
+        return self._own_latest(is_stretched=is_stretched, not_before=not_before)
 
-    def _own_latest(self, *, is_stretched: bool) -> float:
+    def _own_latest(self, *, is_stretched: bool, not_before: float = 0.0) -> float:
+        """Return the latest of the ways in which a loss can end, whenever the lost node returns."""
         boot = self.boot.high if self.boot else 0.0
-        return round(longest_failover(self.failovers) + self.waits + boot + (self.stretch if is_stretched else 0), 1)
+        if is_stretched:
+            boot += self.stretch
+        booted_elsewhere = longest_failover(self.failovers) + self.waits + boot
+        ends = [booted_elsewhere + self.lock_wait, not_before]
+        if self.outlook.fails_back_to:
+            ends.append(self._starts_at_home(stopped=max(booted_elsewhere, not_before)) + boot)
+        return round(max(ends), 1)
+
+    @property
+    def _latest_fence(self) -> float:
+        return longest_failover(self.failovers) - ha_timers.STARTED[1]
+
+    @property
+    def lock_wait(self) -> float:
+        """The seconds that the node with the lowest id adds if it rejoins before its fence; 0 if it can't."""
+        if not self.outlook.lowest_id or self.outlook.rejoins_after > self._latest_fence:
+            return 0.0
+        return ha_timers.LOCKS_ANEW
+
+    def _starts_at_home(self, stopped: float) -> float:
+        """Return when a container has started on its returned node, if HA stopped it just before it was back.
+
+        The CRM took that node's lock for the fence, and the start waits until it has expired. The node with the lowest
+        id counts that from its return, and can also delay the fence itself by a second lifetime of the lock.
+        """
+        lock_ages_from = self._latest_fence
+        if self.outlook.fails_back_to == self.outlook.lowest_id:
+            lock_ages_from = max(stopped, 2 * ha_timers.FENCED[1])
+        first_start = max(stopped + ha_timers.RELOCATED, lock_ages_from + ha_timers.LOCK_TAKEN)
+        return first_start + self.waits - mount_wait(self.outlook.late_mounts)  # it was stopped cleanly
+
+    @property
+    def if_node_stays_off(self) -> GuestRecovery:
+        """The same guest in a loss that lasts until it is back, as in our own power cuts."""
+        return self._without(lowest_id="", fails_back_to="")
+
+    def _without(self, **facts: Any) -> GuestRecovery:
+        """Return it with these facts cleared, also for the guests that it needs."""
+        needed = {sid: other._without(**facts) for sid, other in self.needed.items()}
+        return replace(self, outlook=replace(self.outlook, **facts), needed=needed)
+
+    def remedy(self, rto: float) -> str:
+        """Return what would bring a late guest within that RTO, if that isn't a shorter boot."""
+        outlook = self.outlook
+        if outlook.fails_back_to and self._without(fails_back_to="").latest_as_timed <= rto:
+            return NO_FAILBACK.format(subject=self.sid, node=outlook.fails_back_to)
+        has_two_other_nodes = len(outlook.hosts) > 2
+        if self.lock_wait and has_two_other_nodes and self._without(lowest_id="").latest_as_timed <= rto:
+            return KEEP_OFF.format(node=outlook.lowest_id)
+        return SHORTER_WAITS if self.mostly_waits else ""
 
     def _needs_are_back(self, *, is_stretched: bool) -> float:
         others = self.needed.values()
@@ -171,7 +219,8 @@ class GuestRecovery:
         if self.needs.gives_up or not self.not_kept_apart:
             return False
         earliest_start = self.earliest - self.shortest_boot
-        return self._needs_are_back(is_stretched=True) - earliest_start > self.needs.waited
+        # a wait for the lock delays all guests of the node alike
+        return self._without(lowest_id="")._needs_are_back(is_stretched=True) - earliest_start > self.needs.waited
 
     @property
     def unproven_needs(self) -> list[str]:
@@ -245,8 +294,8 @@ class GuestRecovery:
             yield WOULD_MISS_RTO(self.sid, rto=self.outlook.rto, least=round(self.at_least, 1))
         elif self.in_time is InTime.MAYBE:
             late = MAY_MISS_RTO(self.sid, rto=self.outlook.rto, latest=ceil(self.latest))
-            if self.mostly_waits:
-                late = late.advising(SHORTER_WAITS)
+            if remedy := self.remedy(self.outlook.rto or 0.0):
+                late = late.advising(remedy)
             if self.was_still_booting:
                 yield late.noting("or longer, because it was still booting when we stopped waiting")
             else:
@@ -283,6 +332,9 @@ class GuestRecovery:
             outside_needs=outlook.outside_needs,
             home=outlook.home,
             delay=outlook.delay,
+            lowest_id=outlook.lowest_id,
+            rejoins_after=outlook.rejoins_after,
+            fails_back_to=outlook.fails_back_to,
         )
 
     @classmethod
@@ -308,6 +360,9 @@ class GuestRecovery:
             outside_needs=row.outside_needs,
             home=row.home,
             delay=row.delay,
+            lowest_id=row.lowest_id,
+            rejoins_after=row.rejoins_after,
+            fails_back_to=row.fails_back_to,
         )
         recovery = cls(row.guest, outlook, failovers, row.boot, row.shown, row.doubt, bool(row.came_back_lacking))
         # older rows have their waits only in the total

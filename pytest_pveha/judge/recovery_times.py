@@ -20,6 +20,7 @@ from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.outages import OBSERVES, asked_by, readdressed, timing_probes
 from pytest_pveha.judge.phases import first_start, reassigned
 from pytest_pveha.judge.records import RunFacts, TestFacts, strings
+from pytest_pveha.judge.rejoins import rejoins
 from pytest_pveha.logbook.kinds import (
     NEVER,
     BootLine,
@@ -48,7 +49,16 @@ def measured(facts: RunFacts) -> RecoveryTimes:
     boots = _boot_times(facts)
     for sid in production.own(facts):  # test guests are left out
         boots.pop(sid, None)
-    return RecoveryTimes(failovers, boots)
+    return RecoveryTimes(failovers, boots, _rejoin_times(facts) or None)
+
+
+def _rejoin_times(facts: RunFacts) -> dict[str, Timed]:
+    """Return for each kind of restart how long the node with the lowest id stayed away, if guests may run on it."""
+    guests = facts.outlook.guests.values() if facts.outlook else ()
+    node = next((guest.lowest_id for guest in guests if guest.lowest_id), None)
+    if node is None:
+        return {}
+    return {how: _range_of(timings) for how, timings in _timings(facts, lambda test: rejoins(test, node)).items()}
 
 
 def _boot_times(facts: RunFacts) -> dict[str, Timed]:
@@ -174,7 +184,8 @@ def updated(old: RecoveryTimes, new: RecoveryTimes) -> RecoveryTimes:
     for sid, boot in new.boots.items():
         earlier = old.boots.get(sid)
         boots[sid] = boot if earlier is None else _with_copies(_newest_boot(earlier, boot), earlier, boot)
-    return RecoveryTimes({**old.failovers, **new.failovers}, boots)
+    newest_rejoins = {**(old.rejoins or {}), **(new.rejoins or {})}
+    return RecoveryTimes({**old.failovers, **new.failovers}, boots, newest_rejoins or None)
 
 
 def _with_copies(merged: Timed, old: Timed, new: Timed) -> Timed:

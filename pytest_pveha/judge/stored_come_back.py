@@ -63,7 +63,10 @@ class GuestComeBack(Shape):
     outside_needs: Omitted[Sequence[str]] = ()
     home: Omitted[str] = ""
     delay: Omitted[float | None] = None
-    """These six are as in ``GuestOutlook``."""
+    lowest_id: Omitted[str] = ""
+    rejoins_after: Omitted[float] = 0.0
+    fails_back_to: Omitted[str] = ""
+    """These nine are as in ``GuestOutlook``."""
 
 
 @model

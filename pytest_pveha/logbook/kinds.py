@@ -1322,10 +1322,14 @@ class RecoveryTimes(Shape):
 
     MASTER: ClassVar[str] = "crm-master"
     OTHER: ClassVar[str] = "other"
+    REBOOT: ClassVar[str] = "reboot"
+    POWER_ON: ClassVar[str] = "power-on"
 
     failovers: Mapping[str, Timed] = field(default_factory=dict)
     """By the role of the lost node."""
     boots: Mapping[str, Timed] = field(default_factory=dict)
+    rejoins: Omitted[Mapping[str, Timed] | None] = None
+    """After a reboot and after a power-on: until the node with the lowest id was a member again."""
 
 
 @model
@@ -1359,7 +1363,7 @@ class GuestOutlook(Shape):
     lacks_memory: Omitted[int] = 0
     """The bytes by which the free memory of its recovery node falls short of what the guests that go there use."""
     starts_together: Omitted[int] = 0
-    """The most guests that HA may start on its recovery node at once, with this one; 0 if that is unknown."""
+    """The most guests that HA may start on one node at once, with this one; 0 if that is unknown."""
     kept_from: Omitted[Sequence[str]] = ()
     """The guests on other nodes from which a negative resource affinity keeps it apart."""
     confined_to: Omitted[Sequence[str]] = ()
@@ -1370,6 +1374,12 @@ class GuestOutlook(Shape):
     """The node that it runs on."""
     delay: Omitted[float | None] = None
     """The most seconds by which that node's other guests delay its boot; None until the judge knows their loads."""
+    lowest_id: Omitted[str] = ""
+    """The node with the lowest id, if the guest may run on it."""
+    rejoins_after: Omitted[float] = 0.0
+    """The fewest seconds that this node was seen to need from a restart until it was a member; 0 if that is unknown."""
+    fails_back_to: Omitted[str] = ""
+    """For a container: the node to which HA takes it back by a restart, as soon as that node returns."""
 
     @property
     def networks(self) -> list[str]:

@@ -18,6 +18,15 @@ SHORTER_WAITS: Final = (
     "`objectives.tiers`"
 )
 """The remedy for a guest that waits longer for its start than it boots."""
+NO_FAILBACK: Final = (
+    "When {node} returns, HA stops the container again to take it there. Switch that off with `ha-manager set "
+    "{subject} --failback 0`, or with its group's `nofailback` on Proxmox VE 8. Or agree on a longer RTO in "
+    "`objectives.tiers`"
+)
+KEEP_OFF: Final = (
+    "HA needs two minutes more if {node}, which has the lowest node id, restarts before it is fenced. Keep the guest "
+    "off {node} with a strict HA rule, or agree on a longer RTO in `objectives.tiers`"
+)
 
 WOULD_MISS_RTO: Final = define(
     "would-miss-rto",
@@ -26,8 +35,7 @@ WOULD_MISS_RTO: Final = define(
 )
 MAY_MISS_RTO: Final = define(
     "may-miss-rto",
-    "{subject} may miss its RTO of {rto:duration}, because its recovery can take {latest:duration} if its node is the "
-    "CRM master",
+    "{subject} may miss its RTO of {rto:duration}, because its recovery can take {latest:duration}",
     _FASTER,
     "warning",
 )

@@ -38,10 +38,6 @@ and the CRM needs two tries to take it."""
 MASTER_FENCED: Final = (170.0, 190.0)
 """The same for the CRM master. Its own lock must expire first, and only then does the fence delay begin."""
 
-LOCKS_ANEW: Final = FENCED[1]
-"""What a lost node may add by booting before it is fenced. The member with the lowest id decides when a lock expires,
-and counts from its own start (pve-cluster, pmxcfs/memdb.c; measured on PVE 9.1.9)."""
-
 RESET: Final = 80.0
 """The most time from the failure of an HA daemon until the watchdog has reset its node: a round, 60 s in watchdog-mux,
 and 10 s in the hardware."""
@@ -54,6 +50,18 @@ IDLE: Final = 5.0
 
 QUICK_START: Final = 3.0
 """The seconds of a start task that the time of a failover covers. What a guest needs beyond that comes on top."""
+
+LOCK_TAKEN: Final = LOCK + 2 * IDLE + QUICK_START
+"""From the moment at which a node's lock begins to age until its own LRM has started a guest. That needs two tries."""
+
+LOCKS_ANEW: Final = LOCK_TAKEN - STARTED[1]
+"""What the node with the lowest id adds to a failover if it rejoins just before its fence. It is then never fenced, and
+decides itself when its lock expires. It counts from its own start (pve-cluster 9.1, pmxcfs/memdb.c,
+memdb_update_locks; measured on PVE 9.3.1)."""
+
+RELOCATED: Final = 60 + 2 * ROUND + QUICK_START
+"""From the moment at which HA stops a container until it has started it on another node: the limit of its shutdown, and
+a round of the CRM and of the LRM (pve-ha-manager 5.2.8, Resources/PVECT.pm)."""
 
 HUNG_START: Final = 300.0
 """How long a VM's start waits for a missing zvol (pve-storage 9.1.7, ZFSPoolPlugin.pm, zfs_wait_for_zvol_link)."""

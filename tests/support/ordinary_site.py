@@ -17,7 +17,7 @@ def ordinary_site(nodes: int, guests: int, storage: str = "rbd", links: int = 2)
         "nodes": {name: {} for name in names},
         "find_guests": {"tier": "gold"},
         "backup": {"storage": "pbs1"},
-        "objectives": {"tiers": {"gold": {"rto": "6 min"}}, "restore_rto": "15 min"},
+        "objectives": {"tiers": {"gold": {"rto": "8 min"}}, "restore_rto": "15 min"},
         "simulator": {
             "node_memory": "256 GiB",
             "link_speed": 10_000,

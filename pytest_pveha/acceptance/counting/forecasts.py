@@ -18,10 +18,13 @@ from pytest_pveha.logbook.kinds import GuestOutlook, Timed
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.come_back import may_lack_memory
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.lists import in_order
 from pytest_pveha.terms.replaced_guests import is_replaced
 from pytest_pveha.terms.verdicts import Outcome
 
+_READS_NODE_IDS: Final = 13
+"""The first rules whose runs record ``lowest_id`` and ``fails_back_to``."""
 _MEMORY_DRIFT: Final = 2**30
 """The bytes by which a node's free memory may shrink without anybody changing anything."""
 
@@ -79,7 +82,7 @@ class GuestForecasts(FreshResults):
         then = newest.forecasts[sid]
         trials = self._trials(then, _of_the_same_guest(sid, runs))
         outlook = replace(then.outlook, nodes=trials.nodes)
-        now = self._outlook_today(sid) or outlook
+        now = self._outlook_today(sid) or _with_unrecorded_waits(sid, outlook, newest)
         outlook = replace(
             outlook,
             start_unseen=outlook.start_unseen and now.start_unseen,
@@ -88,6 +91,9 @@ class GuestForecasts(FreshResults):
             kept_from=now.kept_from,
             confined_to=now.confined_to,
             home=now.home,
+            lowest_id=now.lowest_id,
+            rejoins_after=outlook.rejoins_after if now.lowest_id == outlook.lowest_id else 0.0,
+            fails_back_to=now.fails_back_to,
             outside_needs=self._outside_needs(sid),
         )
         boot = then.boot and self._without_expired_copies(sid, then.boot)
@@ -225,6 +231,13 @@ class GuestForecasts(FreshResults):
             return None
         return may_lack_memory(sid, now.nodes, now.lacks_memory)
 
+    def late_before_its_boot(self, sid: str) -> Finding | None:
+        """Return that HA's waits alone may exceed the RTO of a guest whose boot was never timed; None if they don't."""
+        now, answer = self._outlook_today(sid), self.answers.get(sid)
+        if now is None or (answer and answer.forecast.boot):
+            return None
+        return next(GuestRecovery(sid, replace(now, rto=self.rtos.get(sid))).findings(), None)
+
     def _came_back_despite_lack(self, sid: str, now: GuestOutlook) -> bool:
         """Return whether a failover has brought the guest back on these nodes, although they lacked as much memory."""
         for run in self.fresh_runs:
@@ -244,6 +257,14 @@ class GuestForecasts(FreshResults):
         """Return today's outlook, or else the newest."""
         answer = self.answers.get(sid)
         return self._outlook_today(sid) or (answer.forecast.outlook if answer else None)
+
+
+def _with_unrecorded_waits(sid: str, outlook: GuestOutlook, run: SourceRun) -> GuestOutlook:
+    """Return the outlook with the longest waits, if the run is too old to have read node ids and failback."""
+    if run.opened.rules >= _READS_NODE_IDS or not outlook.restarts:
+        return outlook
+    home = outlook.home or run.homes.get(sid) or "its node"
+    return replace(outlook, lowest_id=home, fails_back_to=home if GuestId.of(sid).is_container else "")
 
 
 def _latest_with(then: GuestRecovery, now: GuestOutlook) -> float:

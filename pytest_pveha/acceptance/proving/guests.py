@@ -29,7 +29,7 @@ from pytest_pveha.judge.naming import stayed_down
 from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.results.history.present_site import HaGuest
-from pytest_pveha.terms.come_back import ONLY_AGENT, SHORTER_WAITS, WOULD_MISS_RTO
+from pytest_pveha.terms.come_back import ONLY_AGENT, WOULD_MISS_RTO
 from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.fault_kinds import OF_A_FAILOVER
 from pytest_pveha.terms.found_guests import WITHOUT_HA
@@ -180,8 +180,8 @@ class Guest:
         if rto is not None and (forecast.in_time is InTime.MAYBE or (misses_new_rto and not self.is_boot_outdated)):
             if self._is_surely_later_than(rto, answer):
                 return self._at_level_of_site(gaps.MISSES_NEW_RTO(rto=rto))
-            remedy = as_sentence(SHORTER_WAITS) if forecast.mostly_waits else ""
-            return gaps.MAY_MISS_RTO(remedy=remedy, latest=ceil(forecast.latest), rto=rto)
+            remedy = forecast.remedy(rto)
+            return gaps.MAY_MISS_RTO(remedy=remedy and as_sentence(remedy), latest=ceil(forecast.latest), rto=rto)
         if forecast.outlook.rto is None:
             return gaps.RTO_ADDED()
         if rto is not None and forecast.latest_as_timed <= rto < forecast.latest:

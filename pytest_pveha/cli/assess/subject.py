@@ -82,7 +82,7 @@ def _outline(way: WayIn) -> Draft:
     draft.put("site", "name", value="assessed")
     draft.put("cluster", "name", value=way.cluster)
     draft.put("nodes", value={name: {} for name in way.shells})
-    draft.put("objectives", "tiers", GOLD, value={"rto": "6 min"})
+    draft.put("objectives", "tiers", GOLD, value={"rto": "10 min"})
     return draft
 
 

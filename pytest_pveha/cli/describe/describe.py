@@ -29,6 +29,8 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import load
 from pytest_pveha.passes import one_pass
+from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.ha_timers import LOCK_TAKEN, MASTER_FENCED
 
 BLOCKS: tuple[Callable[[Source, Draft], None], ...] = (
     quorum_device,
@@ -41,6 +43,8 @@ BLOCKS: tuple[Callable[[Source, Draft], None], ...] = (
     networks,
 )
 """The readers in their order: some use what others found."""
+
+_WHY_THAT_RTO = f"HA alone may need {length(MASTER_FENCED[1] + LOCK_TAKEN)}; mounts and boots come on top"
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +87,7 @@ def describe(
         trusted(draft)
         if about_trust is not None and (result := prefer_authority(access, api, clock, draft)):
             about_trust(result)
-        draft.put("objectives", "tiers", GOLD, value={"rto": "6 min"}, guess="what you promise")
+        draft.put("objectives", "tiers", GOLD, value={"rto": "10 min"}, guess=_WHY_THAT_RTO)
         site = connect(load(access.base / "(the description)", json.dumps(as_inventory(draft.data)).encode()), clock)
         try:
             with one_pass(clock):

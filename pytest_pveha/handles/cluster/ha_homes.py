@@ -121,6 +121,18 @@ def first_choice(rules: Rules, online: Collection[str]) -> dict[str, frozenset[s
     return choice
 
 
+def only_homes(rules: Rules, nodes: Collection[str]) -> dict[str, str]:
+    """Return for each service the node whose return makes HA move it back, if that is its one best node.
+
+    A service with several best nodes is recovered to another of them, and stays there.
+    """
+    only = {}
+    for sid, best in first_choice(rules, nodes).items():
+        if len(best) == 1 and sid in rules.resources and _fails_back(rules, sid):
+            (only[sid],) = best
+    return only
+
+
 def apart(rules: Rules) -> dict[str, frozenset[str]]:
     """Return for each service the services that it must not share a node with.
 

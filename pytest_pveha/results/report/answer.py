@@ -20,7 +20,6 @@ from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
 from pytest_pveha.terms.durations import length, limit
-from pytest_pveha.terms.ha_timers import LOCKS_ANEW
 from pytest_pveha.terms.lists import listed
 
 _MOST_NAMED: Final = 3
@@ -280,8 +279,6 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
         yield f"For {listed(by_agent, _MOST_LIMITED)}, we timed only a first sign of life, such as a ping."
     if unseen := _never_seen_starting(site, proven):
         yield f"We never saw {listed(unseen, _MOST_NAMED)} start, so a slow hook script or device would add time."
-    longest = max(guest.seconds for guest in proven) + LOCKS_ANEW
-    yield f"In rare cases, as when the node restarts before it is fenced, guests may need up to {length(longest)}."
     with_fewer = {guest.sid for guest in site.forecasts if guest.booted_with_fewer}
     if names := [guest.name for guest in proven if guest.sid in with_fewer and not guest.boot.had_its_neighbours]:
         yield f"{listed(names, _MOST_NAMED)} booted with fewer guests than HA may start at once, and may be slower."

@@ -138,6 +138,10 @@ def _row(guest: GuestRecovery, result_word: str) -> ComeBackRow:
     seen = "\n".join([*_shown(guest), *_boot(guest.boot), *_with_others(guest)])
     if guest.outlook.late_mounts:
         seen += f"\nAfter a crash, mounting its disks adds {length(mount_wait(guest.outlook.late_mounts))}."
+    if guest.lock_wait:
+        seen += f"\nA restart of {guest.outlook.lowest_id} before its fence adds {length(guest.lock_wait)}."
+    if guest.outlook.fails_back_to:
+        seen += f"\nIts time includes a second start, when HA takes it back to {guest.outlook.fails_back_to}."
     return ComeBackRow(guest.sid, result, expected=expected, nodes=nodes, seen=seen)
 
 
@@ -200,7 +204,7 @@ def _with_others(guest: GuestRecovery) -> Iterator[str]:
     elif boot.by != Timed.RESTART:
         yield "Its copy booted alone."
     if together > guest.booted_with:
-        yield f"HA may start {together} guests there at once."
+        yield f"HA may start {together} guests at once."
     if guest.stretch >= 1:
         yield f"So we count {length(boot.high + guest.stretch)} for its boot."
     if needs.guests and not (needs.gives_up or needs.resumes):

@@ -44,7 +44,7 @@ class HandOver:
 
     def times(self, failovers: Mapping[str, Timed], it_restarts: str) -> str:
         """Return how soon HA restarts a guest, and what that leaves of the RTO. Forecasts begin with that time."""
-        seconds = math.ceil(longest_failover(failovers))
+        seconds = math.ceil(longest_failover(failovers) + LOCKS_ANEW)
         restart = f"{it_restarts} within {length(seconds)}."
         if self.rto is None:
             return restart
@@ -67,7 +67,6 @@ class HandOver:
             yield "We tried none of the guests' networks."
         elif unproven := [name for name, outcome in self.networks.items() if outcome != Trial.PASSED]:
             yield f"The network trial hasn't proven {listed(unproven, _MOST_NAMED)}."
-        yield f"If the node restarts before HA has fenced it, a guest may start up to {length(LOCKS_ANEW)} later."
         yield f"Guests that start together need longer, and a container up to {length(LONGEST_MOUNT)} for each disk."
         if self.memory:
             yield "Ceph and ZFS need more memory as they fill."

@@ -39,6 +39,8 @@ class TimedOutcome:
     starts: Span | None = None
     queued: float = 0.0
     """The part of ``starts`` for which it may wait for a worker."""
+    queued_at_home: float = 0.0
+    """The same wait if its node returns before the fence, and starts all its guests itself."""
     responds: Span | None = None
     """None until a run has measured its boot."""
     overfills: str = ""
@@ -125,15 +127,21 @@ class _Restarts:
         self._measured = measured
         self._lives_on = lives_on
         self._queues: dict[str, _Queue] = {}
+        self._queues_at_home: dict[str, _Queue] = {}
 
     def next(self, guest: model.GuestOutcome) -> TimedOutcome:
         """Return the guest's outcome with its times, and queue its start on each node that may get it."""
         fate: Fate = guest.fate if guest.certain else "may-stay-down"
         outcome = TimedOutcome(guest.sid, self._state.names[guest.sid], fate, guest.why, guest.nodes, guest.why_unsure)
+        if guest.fate == "not-ha":
+            return outcome
+        task = timing.start_task(GuestId.of(guest.sid).number, {**self._state.start_tasks, **self._measured.tasks})
+        at_home = self._queues_at_home.setdefault(self._state.running.get(guest.sid, ""), _Queue(self._state.workers))
+        outcome = replace(outcome, queued_at_home=at_home.wait)
+        at_home.tasks.append(task + mount_wait(self._late_mounts(guest.sid)))
         if not guest.nodes:
             return outcome
         queues = {node: self._queues.setdefault(node, _Queue(self._state.workers)) for node in guest.nodes}
-        task = timing.start_task(GuestId.of(guest.sid).number, {**self._state.start_tasks, **self._measured.tasks})
         # a start that fails mounts nothing
         late_mounts = 0 if fate == "cannot-start" else self._late_mounts(guest.sid)
         task += mount_wait(late_mounts)

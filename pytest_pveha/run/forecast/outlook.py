@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Final
 
+from pytest_pveha.handles.cluster.ha_homes import only_homes
 from pytest_pveha.handles.cluster.tasks import RecentTask
 from pytest_pveha.handles.guests.guest_devices import Hardware, boot_settings
 from pytest_pveha.logbook.kinds import GuestOutlook, OutlookLine, RecoveryTimes
@@ -38,10 +38,14 @@ def outlook(
     with_service_probe = {guest.sid for guest in state.site.guests if guest.probes or guest.served_slowly}
     guest_storage_pairs = set(test_guests.items())
     start_seconds_by_vmid = longest_starts(state)
+    node_ids = state.site.cluster.node_ids()
+    lowest_id = min(node_ids, key=node_ids.__getitem__, default="")
+    fails_back_to = only_homes(state.ha.rules, state.site.nodes.names)
     for node in state.online:
         lost = outcomes(state, [node], MeasuredTimes(tasks=start_seconds_by_vmid))
         waits = _waits(lost, start_seconds_by_vmid)
-        starts_on = Counter(target for guest in lost if guest.starts for target in guest.nodes)
+        # a node that returns before its fence starts all its HA guests itself
+        starts_together = sum(1 for guest in lost if guest.fate != "not-ha")
         for guest in lost:
             hardware = state.hardware(guest.sid)
             identity = hardware.system.identity if hardware else ""
@@ -52,6 +56,7 @@ def outlook(
             guest_storage_pairs.update((guest.sid, storage) for storage in _storages(hardware))
             # a restore of its backup can't show how long such a guest takes to start
             differs_from_copy = settings is not None and any(map(settings.get, _NOT_IN_A_COPY))
+            hosts = _hosts(state, guest.sid, node)
             guests[guest.sid] = replace(
                 guest.outlook,
                 name=guest.name,
@@ -66,13 +71,15 @@ def outlook(
                 identity=identity,
                 uses=_networks_and_storages(hardware),
                 settings=settings,
-                hosts=_hosts(state, guest.sid, node),
+                hosts=hosts,
                 start_unseen=differs_from_copy and GuestId.of(guest.sid).number not in start_seconds_by_vmid,
-                starts_together=max((starts_on[target] for target in guest.nodes), default=0),
+                starts_together=starts_together if guest.nodes else 0,
                 kept_from=_kept_from(state, guest.sid, node),
                 confined_to=_confined_to(state, guest.sid, node),
                 outside_needs=restore.of(guest.sid).needs if restore else (),
                 home=node,
+                lowest_id=lowest_id if lowest_id in hosts or not hosts else "",
+                fails_back_to=fails_back_to.get(guest.sid, "") if GuestId.of(guest.sid).is_container else "",
             )
     for node in state.online:
         # HA doesn't help a guest that loses a disk with another node, so no time holds for it
@@ -125,7 +132,8 @@ def _waits(lost: Iterable[TimedOutcome], took: Mapping[str, int]) -> dict[str, f
             _, latest_starts[guest.sid] = guest.starts
             own_task = took.get(GuestId.of(guest.sid).number, 0)
             mounts = mount_wait(guest.outlook.late_mounts)
-            for_tasks[guest.sid] = guest.queued + max(0.0, own_task - QUICK_START) + mounts
+            queued = max(guest.queued, guest.queued_at_home)
+            for_tasks[guest.sid] = queued + max(0.0, own_task - QUICK_START) + mounts
     first = min(latest_starts.values(), default=0.0)
     return {sid: max(start - first, for_tasks[sid]) for sid, start in latest_starts.items()}
 

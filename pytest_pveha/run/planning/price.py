@@ -106,7 +106,7 @@ class Rates:
         return Cost(crashes=1, downtime=downtime) + (self._move(guest) if self._can_fail_over(guest) else Cost())
 
     def _recovery(self, guest: PlacedGuest, *, has_crashed: bool) -> float:
-        """Return the most seconds of its recovery, by the sum that a record signs."""
+        """Return the most seconds of its recovery, by a record's sum for a node that stays off."""
         own = self._own_recovery(guest, has_crashed=has_crashed)
         if not own.needs.guests:
             return own.latest
@@ -119,7 +119,7 @@ class Rates:
         if (signed := self.signed_boots.get(guest.id)) and signed.group:
             boot = replace(boot, group=signed.group, shared=signed.shared, starts_together=signed.starts_together)
             boot = replace(boot, high=max(boot.high, signed.shared.high if signed.shared else 0.0))
-        return GuestRecovery(guest.id, outlook or GuestOutlook(), boot=boot)
+        return GuestRecovery(guest.id, outlook or GuestOutlook(), boot=boot).if_node_stays_off
 
     def of_evacuation(self, guest: PlacedGuest, evacuation: Evacuation, seconds: float) -> Cost:
         """Return the cost of keeping the guest off its node, or shut down, for tests that take so long."""

@@ -1,29 +1,54 @@
-"""A node that restarts before it is fenced delays its guests, but by no more than page one allows for."""
+"""A guest's signed time holds whenever its node returns, and isn't far above the worst case."""
 
 from __future__ import annotations
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.judge.recovery import longest_failover
-from pytest_pveha.terms.ha_timers import LOCKS_ANEW
+from pytest_pveha.judge.recovery import GuestRecovery
+from pytest_pveha.logbook.kinds import GuestOutlook, Timed
+from pytest_pveha.terms.crashed_disks import mount_wait
+from tests.support.lasting_site import in_fork, wait
+from tests.support.node_losses import lose, make_master, worst_loss
 from tests.support.servers_kit import small_site
 
+BOOT = 40
 
-def seconds_until_restart(boot: float) -> int:
-    """Reset the node with the lowest id, and return when its guest runs again."""
-    world = small_site(nodes=[{"name": f"pve{n}", "nodeid": n, "boot_seconds": boot} for n in (1, 2, 3)])
-    world.timeline.run_until(world.timeline.now + 60 * SECOND)
-    world.mains("pve1", False)
-    world.mains("pve1", True)
-    for second in range(1, 600):
-        world.timeline.run_until(world.timeline.now + SECOND)
-        if world.guests[101].processes:
-            return second
-    pytest.fail("the guest stays down")
+
+def site(sid: str, home: str, *, fails_back: bool, master: str):
+    kind, vmid = sid.split(":")
+    guests = [{"vmid": int(vmid), "kind": kind, "name": "app", "node": home, "boot_seconds": BOOT}]
+    rules = [{"name": "home", "affinity": "node", "guests": [sid], "nodes": [home]}] if fails_back else []
+    world = small_site(guests=guests, rules=rules)
+    make_master(world, master)
+    assert world.nodes[master].crm.state == "master"
+    wait(world, 3)
+    return world
+
+
+def signed(sid: str, home: str, *, fails_back: bool) -> float:
+    mounts = int(sid.startswith("ct:"))
+    outlook = GuestOutlook(
+        restarts=True,
+        waits=mount_wait(mounts),
+        late_mounts=mounts,
+        lowest_id=home if home == "pve1" else "",
+        fails_back_to=home if fails_back else "",
+    )
+    return GuestRecovery(sid, outlook, boot=Timed(BOOT, BOOT * 1.05)).latest
 
 
 @pytest.mark.slow
-def test_the_locks_begin_anew_at_most_once() -> None:
-    longest = max(seconds_until_restart(boot) for boot in range(20, 220, 10))
-    assert longest_failover() < longest <= longest_failover() + LOCKS_ANEW
+@pytest.mark.parametrize(("sid", "fails_back"), [("vm:101", False), ("ct:101", False), ("ct:101", True)])
+@pytest.mark.parametrize("home", ["pve1", "pve2"])
+def test_the_signed_time_covers_every_return(sid, home, fails_back) -> None:
+    true_times = []
+    for master in (home, "pve3"):
+        world = site(sid, home, fails_back=fails_back, master=master)
+        true_times += [in_fork(world, lose, home, up_after).serves[sid] for up_after in range(20, 300, 30)]
+    assert max(true_times) <= signed(sid, home, fails_back=fails_back) <= max(true_times) + 90
+
+
+@pytest.mark.parametrize(("sid", "home", "fails_back"), [("vm:101", "pve1", False), ("ct:101", "pve2", True)])
+def test_the_oracle_finds_a_moment_that_is_worse_than_staying_off(sid, home, fails_back) -> None:
+    world = site(sid, home, fails_back=fails_back, master=home)
+    assert worst_loss(world, home).serves[sid] > in_fork(world, lose, home).serves[sid] + 60

@@ -109,7 +109,7 @@ class Lab:
             "objectives": as_json(inventory),
             "levels": inventory.levels.to_json(),
             "inventory_sha256": inventory.sha256,
-            "rules": RULES - bool(spare or judged),  # under other rules, the sealed verdict.json counts as it is
+            "rules": RULES + bool(spare or judged),  # under other rules, the sealed verdict.json counts as it is
         }
         head = [
             run_open(**usual | opened),

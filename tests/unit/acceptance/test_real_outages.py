@@ -44,12 +44,13 @@ def analysis(lab: Lab, name: str, after: list[float | None], **loss: Any) -> Non
         ([220, 240], {}, ["vm:101"]),
         ([230, 240], {}, ["vm:101"]),
         ([230, None], {}, ["vm:101"]),
-        ([230, 240], {"fenced": None}, []),
+        ([230, 240], {"fenced": None}, ["vm:101"]),
+        ([230, 240], {"fenced": None, "kind": "booted-again"}, []),
         ([230, 240], {"kind": "left"}, []),
     ],
 )
 def test_only_a_start_that_is_surely_later_than_signed_reopens_the_guest(lab: Lab, after, loss, reopened) -> None:
-    """The signed time is for a node that fails and is fenced."""
+    """The signed time is for a node that fails, whether it is fenced or returns before that."""
     turns(lab, finished=TESTED)
     analysis(lab, "1", after, **loss)
     assert list(open_(lab)) == reopened

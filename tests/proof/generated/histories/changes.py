@@ -257,7 +257,7 @@ def guest_gets_a_tag_and_a_snapshot(world, guest):
 
 @change(Sort.HARMLESS, "rto")
 def rto_is_relaxed(world, guest):
-    with _promised_rto("7 min"):
+    with _promised_rto("9 min"):
         yield
 
 

@@ -36,7 +36,7 @@ def _site(name: str, nodes: int, storage: str, blocks: dict[str, Any], **simulat
         "guests": [{"id": guest, "tier": "gold"} for guest in PROMISED],
         "find_guests": {"tier": "gold"},
         "backup": _BACKUP,
-        "objectives": {"tiers": {"gold": {"rto": "6 min", "rpo": "1 h"}}, "restore_rto": "15 min"},
+        "objectives": {"tiers": {"gold": {"rto": "8 min", "rpo": "1 h"}}, "restore_rto": "15 min"},
         "evidence": {"operator": "A. Person"},
         "simulator": {
             "boot_seconds": 40,

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
-from math import inf
 
-from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.spec import GIB
 from pytest_pveha.sim.world.configs import config_of
-from pytest_pveha.sim.world.guest_services import serves_all
 from pytest_pveha.sim.world.model import Guest
 from pytest_pveha.sim.world.world import World
 from tests.oracle.services import Return
@@ -17,9 +14,8 @@ from tests.proof.generated.first_acceptance import needs_of
 from tests.proof.generated.lived_in_site import has_room_without
 from tests.proof.generated.needs.drawing import can_fail_over
 from tests.support.lasting_site import in_fork, wait
+from tests.support.node_losses import make_master, worst_loss
 
-_PATIENCE = 900
-"""Seconds after which a guest stays away."""
 _SETTLES = 300
 _IDLES = 800
 """Seconds after which the LRM of a node without guests is idle, and can take its lock again."""
@@ -114,36 +110,16 @@ def _under_ha(world: World) -> list[Guest]:
 
 
 def cut_each_node(world: World) -> dict[str, Return]:
-    """Return what becomes of each running HA guest when a fork cuts its node's power, while that is CRM master."""
+    """Return what becomes of each running HA guest if its node fails as CRM master, whenever it returns."""
     returns: dict[str, Return] = {}
     for node in sorted({guest.config_node for guest in _under_ha(world)}):
         returns |= in_fork(world, _cut, node, in_fork(world, has_room_without, node))
     return returns
 
 
-def _make_master(world: World, master: str) -> None:
-    """Any node may be CRM master when it fails, and that takes longest."""
-    others = [node for node in world.nodes.values() if node.name != master]
-    for node in others:
-        world.systemd.stop(node, "pve-ha-crm.service")
-    wait(world, 40)
-    for node in others:
-        world.systemd.start(node, "pve-ha-crm.service")
-    wait(world, 20)
-    assert world.nodes[master].crm.state == "master"
-
-
 def _cut(world: World, node: str, has_memory: bool) -> dict[str, Return]:
-    _make_master(world, node)
-    away = [guest for guest in _under_ha(world) if node in guest.processes]
-    returns = {guest.sid: Return(inf, inf, has_memory) for guest in away}
-    world.mains(node, False)
-    for second in range(1, _PATIENCE):
-        world.timeline.run_until(world.timeline.now + SECOND)
-        for guest in [guest for guest in away if world.guest_answering(guest.vmid)]:
-            so_far, serves = returns[guest.sid], second if serves_all(world, guest) else inf
-            returns[guest.sid] = replace(so_far, booted=min(second, so_far.booted), serves=serves)
-        away = [guest for guest in away if returns[guest.sid].serves == inf]
-        if not away:
-            break
-    return returns
+    make_master(world, node)
+    assert world.nodes[node].crm.state == "master"
+    loss = worst_loss(world, node)
+    away = [guest.sid for guest in _under_ha(world) if node in guest.processes]
+    return {sid: Return(loss.booted[sid], loss.serves[sid], has_memory) for sid in away}

@@ -46,15 +46,14 @@ def site(handed_over: LastingSite) -> Iterator[LastingSite]:
 def test_page_one_says_what_the_owner_can_count_on(site: LastingSite) -> None:
     answer = newest_record(site)["answer"]
     assert answer["lead"] == (
-        "The cluster was empty. If a node fails, HA restarts a guest within 3 min 25 s. "
-        "An RTO of 6 min leaves 2 min 35 s for its boot."
+        "The cluster was empty. If a node fails, HA restarts a guest within 5 min 23 s. "
+        "An RTO of 10 min leaves 4 min 37 s for its boot."
     )
     assert answer["basis"] == (
         "Any node can fail if guests use at most 27 GiB of memory on each. "
         "Only many small, evenly spread guests come close to the limit of 111 GiB in all. "
         "Frames pass between all nodes in dmz, vmbr0 and vmbr0 VLAN 20."
     )
-    assert "If the node restarts before HA has fenced it, a guest may start up to 2 min 20 s later." in answer["limits"]
     assert is_computed_again(site)
 
 

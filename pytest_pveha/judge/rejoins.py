@@ -1,0 +1,42 @@
+"""How soon the node with the lowest id was a member again after a restart. Before its fence, that delays HA."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+
+from pytest_pveha.judge.intervals import spells_of
+from pytest_pveha.judge.measured import seconds_down, seconds_up
+from pytest_pveha.judge.records import TestFacts
+from pytest_pveha.logbook.kinds import NEVER, GuestOutlook, RecoveryTimes, Timed
+
+
+def rejoins(test: TestFacts, node: str) -> Iterator[tuple[str, Timed]]:
+    """Yield how the test restarted the node, and for how long that kept it out of the cluster."""
+    for fault in test.faults:
+        if fault.node != node:
+            continue
+        for absence in spells_of(test, f"membership/{node}", value="offline", until=NEVER):
+            left_after, left_by = absence.begin
+            back_after, back_by = absence.end
+            if not left_after or not absence.has_ended:
+                continue
+            if fault.proves in ("clean-reboot", "update"):
+                yield RecoveryTimes.REBOOT, _timed(node, back_after - left_by, back_by - left_after)
+            elif fault.proves == "power-cut" and fault.heal_at is not None and fault.heal_at < back_by:
+                yield RecoveryTimes.POWER_ON, _timed(node, back_after - fault.heal_at, back_by - fault.heal_at)
+
+
+def _timed(node: str, least: int, most: int) -> Timed:
+    return Timed(seconds_down(max(0, least)), seconds_up(most), nodes=[node])
+
+
+def with_rejoin(guest: GuestOutlook, newest: Mapping[str, Timed]) -> GuestOutlook:
+    """Return the outlook with the quickest rejoin of its node with the lowest id.
+
+    A power-on alone doesn't count, because firmware may test the memory then, and skips that after a reset.
+    """
+    seconds = {how: timed.low for how, timed in newest.items() if guest.lowest_id in timed.nodes}
+    if RecoveryTimes.REBOOT not in seconds:
+        return guest
+    return replace(guest, rejoins_after=min(seconds.values()))
