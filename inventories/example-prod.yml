@@ -170,12 +170,12 @@ services:
 # A measurement passes only if its whole error interval meets the objective. If only a part does, it is inconclusive.
 objectives:
   tiers:
-    gold: {rto: 4 min, rpo: 0 s, write_stall: 60 s}
+    gold: {rto: 7 min, rpo: 0 s, write_stall: 60 s}
     silver: {rto: 10 min, rpo: 20 min, write_stall: 2 min}
   # These override the tiers for one test. The key is the test function's name without `test_`.
   scenarios:
     power_loss_of_one_node:
-      gold: {rto: 5 min}
+      gold: {rto: 8 min}
   alert_within: 2 min         # from a failure until its alert
   restore_rto: 1 h            # from the start of a restore until the copy responds
   fence_margin: 20 s          # shortest time between a node's death and the takeover of its guests

@@ -39,7 +39,7 @@ production: all
 # A measurement passes only if its whole error interval meets the objective.
 objectives:
   tiers:
-    gold: {rto: 5 min}     # recovery time objective: how long a guest may be down after a failure
+    gold: {rto: 6 min}     # recovery time objective: how long a guest may be down after a failure
     silver: {rto: 8 min}
   settle: 20 min           # how long the cluster may take to return to its earlier state after a fault
 

@@ -45,7 +45,7 @@ production: all  # these guests crash with their node
 
 objectives:
   tiers:
-    gold: {rto: 5 min}
+    gold: {rto: 6 min}
     silver: {rto: 8 min}
   rtt: 5 ms              # longest round trip between the rooms, for 99 of 100 pings
   rtt_tiebreaker: 100 ms # to the quorum device

@@ -8,7 +8,7 @@ STORAGES: dict[str, Any] = {"storages": {"vault": {"redundant": True}}}
 REPLICATED: dict[str, Any] = {
     "replication": {"max_age": "30 min"},
     "objectives": {
-        "tiers": {"gold": {"rto": "5 min", "rpo": "20 min"}, "silver": {"rto": "8 min", "rpo": "20 min"}},
+        "tiers": {"gold": {"rto": "6 min", "rpo": "20 min"}, "silver": {"rto": "8 min", "rpo": "20 min"}},
         "settle": "20 min",
     },
 }

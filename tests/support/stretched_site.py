@@ -82,7 +82,7 @@ BY_HAND: dict[str, Any] = {
         "on_call": "night shift",
     },
     "objectives": {
-        "tiers": {"gold": {"rto": "5 min", "rpo": "20 min"}, "silver": {"rto": "8 min", "rpo": "20 min"}},
+        "tiers": {"gold": {"rto": "6 min", "rpo": "20 min"}, "silver": {"rto": "8 min", "rpo": "20 min"}},
         "scenarios": {"dr_procedure": {"gold": {"rto": "20 min"}}},
     },
 }

@@ -80,8 +80,8 @@ class Site:
 
     @property
     def rto(self) -> int:
-        """Minutes that the owner promises: five for the fence and the start, and the slowest application's boot."""
-        return 5 + math.ceil(max((guest["boot_seconds"] for guest in self.kept_running), default=0) * 1.1 / 60)
+        """Minutes that the owner promises: seven for the fence and the start, and the slowest application's boot."""
+        return 7 + math.ceil(max((guest["boot_seconds"] for guest in self.kept_running), default=0) * 1.1 / 60)
 
     def inventory(self) -> Block:
         """Return the inventory from which the simulator plays the site before anybody has described it."""

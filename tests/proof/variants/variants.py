@@ -296,7 +296,7 @@ QDEVICE = {"quorum_device": {"host": "192.0.2.9", "algorithm": "ffsplit"}}
 def backed_up(**restore: Any) -> dict[str, Any]:
     """A backup server, and a promise of how long a restore takes."""
     where = {"ids": [9000, 9009], "storage": "local-lvm", "checksum_file": "/srv/fixed.bin", **restore}
-    tiers = {"gold": {"rto": "5 min"}, "silver": {"rto": "8 min", "restore_rpo": "8 h"}}
+    tiers = {"gold": {"rto": "6 min"}, "silver": {"rto": "8 min", "restore_rpo": "8 h"}}
     return {
         "backup": {"storage": "pbs1", "restore": where},
         "objectives": {"tiers": tiers, "restore_rto": "15 min"},

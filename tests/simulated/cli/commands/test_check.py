@@ -47,7 +47,7 @@ def test_a_node_without_power_switch_is_a_warning(shell: Shell) -> None:
 def test_every_error_of_an_inventory_is_listed(shell: Shell) -> None:
     """Two mistakes are two lines that begin with file and line; exit code 4."""
     path = shell.place / "site.yml"
-    text = SIMULATED.read_text(encoding="utf-8").replace("seed: 1 ", "sed: 1 ").replace("rto: 5 min", "rto: 5")
+    text = SIMULATED.read_text(encoding="utf-8").replace("seed: 1 ", "sed: 1 ").replace("rto: 6 min", "rto: 5")
     path.write_text(text, encoding="utf-8")
     done = shell.pveha("check", path)
     assert done.code == 4

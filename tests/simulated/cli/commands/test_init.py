@@ -228,7 +228,7 @@ def test_a_short_inventory_and_one_standing_consent_outlast_changed_guests(tmp_p
 def test_what_has_changed_since(somebody: Somebody) -> None:
     """Each change is told by its key, and only --write changes the inventory, which keeps what people wrote."""
     _, path = described(somebody, "update.yml", "--list-guests")
-    path.write_text(path.read_text().replace("gold: {rto: 6 min}", "gold: {rto: 5 min}   # promised in 2026"))
+    path.write_text(path.read_text().replace("gold: {rto: 10 min}", "gold: {rto: 5 min}   # promised in 2026"))
     before = path.read_text()
     done = somebody.shell.pveha("init", "--update", path)
     assert (done.code, done.lines) == (0, ["nothing has changed on five-nodes"]), done.err
