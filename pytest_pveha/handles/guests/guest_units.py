@@ -41,7 +41,7 @@ class Starts(Enum):
     ON_DEMAND = auto()
     """It needn't run after a boot, but its ports must be open. Its first client may start it."""
     FOR_A_WHILE = auto()
-    """A timer, a request on the bus or a login starts it, and its ports end with it."""
+    """A calendar, a request on the bus or a login starts it, and its ports end with it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,10 +68,12 @@ _COMPARED: Final = (".service", ".socket", ".timer", ".path")
 _WANTED_BY: Final = ("WantedBy", "RequiredBy", "BoundBy", "UpheldBy")
 _PROPERTIES: Final = (
     "Id", "UnitFileState", "Transient", "BusName", "TriggeredBy", "Slice", "Listen", "NRestarts",
-    "ExecMainStartTimestampMonotonic", *_WANTED_BY,
+    "ExecMainStartTimestampMonotonic", "TimersMonotonic", *_WANTED_BY,
 )  # fmt: skip
 _OF_LOGINS = re.compile(r"(?:.*getty|autovt|user)(?:@.*)?\.service|dbus-:.*")
 """Login prompts, users' managers, and what dbus-broker starts on request."""
+_AFTER_A_BOOT = re.compile(r"^TimersMonotonic=\{ On(?:Boot|Startup|Active)USec=", re.MULTILINE)
+"""A timer that delays its service after each boot (systemd.timer(5))."""
 _STREAM = re.compile(r"^Listen=\S*?:(\d+)(?:%\S+)? \(Stream\)", re.MULTILINE)
 
 _SCRIPT: Final = (
@@ -81,7 +83,9 @@ _SCRIPT: Final = (
     "Get-Process | Where-Object { $_.SessionId } | ForEach-Object { 'session|' + $_.Id }"
 )
 _OF_A_USER = re.compile(r".+_[0-9a-f]{4,}")
-"""Windows gives each session its own instances of some services."""
+"""Windows gives each session its own instances of some services. Other vendors' names may end alike."""
+_OF_THE_DESKTOP: Final = frozenset({"DoSvc", "CDPSvc"})
+"""Windows' own services for peers' updates and nearby devices. They open a port late, and end when they are idle."""
 
 
 def systemd_units(inside: Inside, deadline: Deadline, also: Collection[str] = ()) -> dict[str, Unit]:
@@ -93,11 +97,15 @@ def systemd_units(inside: Inside, deadline: Deadline, also: Collection[str] = ()
     active = {name for name, state in states.items() if state in (State.RUNNING, State.DONE)}
     if names := sorted(name for name in active.union(also) if name.endswith(_COMPARED)):
         shown = output_of(inside, deadline, "systemctl", "show", "-p", ",".join(_PROPERTIES), "--", *names)
-        for block in shown.split("\n\n"):
-            values = dict(line.partition("=")[::2] for line in block.splitlines())
-            if (name := values.get("Id", "")) in states:
-                units[name] = _described(name, states[name], values, _STREAM.findall(block))
+        blocks = {_properties(block).get("Id", ""): block for block in shown.split("\n\n")}
+        of_jobs = {name for name, block in blocks.items() if name in active and not _AFTER_A_BOOT.search(block)}
+        for name in blocks.keys() & states.keys():
+            units[name] = _described(name, states[name], blocks[name], of_jobs)
     return units
+
+
+def _properties(block: str) -> dict[str, str]:
+    return dict(line.partition("=")[::2] for line in block.splitlines())
 
 
 def _state(name: str, active: str, sub: str) -> State:
@@ -106,21 +114,23 @@ def _state(name: str, active: str, sub: str) -> State:
     return {"inactive": State.IDLE, "failed": State.FAILED}.get(active, State.CHANGING)
 
 
-def _described(name: str, state: State, values: Mapping[str, str], ports: Collection[str]) -> Unit:
+def _described(name: str, state: State, block: str, of_jobs: Collection[str]) -> Unit:
+    """Return the unit that ``systemctl show`` describes. ``of_jobs`` are the active units other than boot timers."""
+    values = _properties(block)
     count = values.get("NRestarts", "")
     restarts = int(count) if count.isdecimal() else 0
     is_enabled = any(map(values.get, _WANTED_BY))
-    starts = _starts(name, values, is_enabled=is_enabled)
+    starts = _starts(name, values, of_jobs, is_enabled=is_enabled)
     if starts is Starts.AT_BOOT and restarts >= RESTLESS:
         starts = Starts.UNSURE
     if state is State.DONE:  # many such units run only in the first boot
         was_started_by_hand = starts is Starts.BY_HAND and values.get("UnitFileState") == "disabled"
         starts = Starts.UNSURE if was_started_by_hand else Starts.ON_DEMAND
     process = values.get("ExecMainStartTimestampMonotonic", "")
-    return Unit(name, state, starts, is_enabled, process, restarts, frozenset(map(int, ports)))
+    return Unit(name, state, starts, is_enabled, process, restarts, frozenset(map(int, _STREAM.findall(block))))
 
 
-def _starts(name: str, values: Mapping[str, str], *, is_enabled: bool) -> Starts:
+def _starts(name: str, values: Mapping[str, str], of_jobs: Collection[str], *, is_enabled: bool) -> Starts:
     is_static, triggers = values.get("UnitFileState") == "static", values.get("TriggeredBy", "").split()
     if _OF_LOGINS.fullmatch(name) or values.get("Slice", "").startswith("user"):
         return Starts.FOR_A_WHILE
@@ -128,6 +138,8 @@ def _starts(name: str, values: Mapping[str, str], *, is_enabled: bool) -> Starts
         return Starts.FOR_A_WHILE
     if any(trigger.endswith(".socket") for trigger in triggers):
         return Starts.UNSURE if is_enabled else Starts.ON_DEMAND  # some end when they are idle, such as libvirtd
+    if triggers and (values.get("UnitFileState") == "enabled" or not set(triggers).issubset(of_jobs)):
+        return Starts.UNSURE  # a boot may start it, as a daemon or as a job that ends
     if triggers or (values.get("BusName") and (is_static or not is_enabled)):
         return Starts.FOR_A_WHILE
     return Starts.AT_BOOT if is_enabled else Starts.BY_HAND
@@ -135,24 +147,36 @@ def _starts(name: str, values: Mapping[str, str], *, is_enabled: bool) -> Starts
 
 def windows_services(inside: Inside, deadline: Deadline) -> WindowsServices:
     """Return the services of Windows by name, and whom each process belongs to."""
+    output = output_of(inside, deadline, "powershell", "-NoProfile", "-Command", _SCRIPT)
+    rows = [line.strip().split("|") for line in output.splitlines()]
+    in_sessions = {row[-1] for row in rows if row[0] == "session"}
     units, owners = {}, {}
-    for line in output_of(inside, deadline, "powershell", "-NoProfile", "-Command", _SCRIPT).splitlines():
-        match line.strip().split("|"):
-            case ["session", pid]:
-                owners[pid] = SESSION
-            case ["service", name, state, mode, pid, has_trigger, is_of_windows]:
-                starts = _windows_starts(name, mode, has_trigger == "True", is_of_windows == "True")
+    for row in rows:
+        match row:
+            case ["service", name, state, mode, pid, trigger, origin]:
+                has_trigger, is_of_windows = trigger == "True", origin == "True"
+                if pid in in_sessions or (is_of_windows and _OF_A_USER.fullmatch(name)):
+                    starts = Starts.FOR_A_WHILE
+                else:
+                    starts = _windows_starts(name, mode, has_trigger=has_trigger, is_of_windows=is_of_windows)
+                # Windows opens and closes the UDP ports of its own triggered services as the network changes
+                is_enabled = mode == "Auto" and not (has_trigger and is_of_windows)
                 is_running = state == "Running"
-                units[name] = Unit(name, State.RUNNING if is_running else State.IDLE, starts, mode == "Auto", pid)
+                units[name] = Unit(name, State.RUNNING if is_running else State.IDLE, starts, is_enabled, pid)
                 if is_running and (pid not in owners or starts is not Starts.FOR_A_WHILE):  # some share a process
                     owners[pid] = name
-    return WindowsServices(units, owners)
+    return WindowsServices(units, owners | dict.fromkeys(in_sessions, SESSION))
 
 
-def _windows_starts(name: str, mode: str, has_trigger: bool, is_of_windows: bool) -> Starts:
-    """Windows starts and stops many of its own services as it likes, so only their ports must come back."""
-    if has_trigger or _OF_A_USER.fullmatch(name):
+def _windows_starts(name: str, mode: str, *, has_trigger: bool, is_of_windows: bool) -> Starts:
+    """Windows starts and stops many of its own services as it likes, so only their ports must come back.
+
+    A boot starts an automatic service with a trigger too, but that may end when it is idle.
+    """
+    if has_trigger and (mode != "Auto" or name in _OF_THE_DESKTOP):
         return Starts.FOR_A_WHILE
+    if has_trigger:
+        return Starts.ON_DEMAND if is_of_windows else Starts.UNSURE
     if is_of_windows:
         return Starts.UNSURE if mode == "Auto" else Starts.ON_DEMAND
     return Starts.AT_BOOT if mode == "Auto" else Starts.UNSURE

@@ -21,7 +21,7 @@ _LAST_DYNAMIC_PORT: Final = 60999
 _SESSION_PID: Final = 7000
 _PROPERTIES: Final = {
     "by hand": "UnitFileState=disabled\nWantedBy=",
-    "on demand": "UnitFileState=static\nTriggeredBy=demand.timer",
+    "on demand": "UnitFileState=static\nBusName=org.example.Demand",
 }
 _ENABLED: Final = "UnitFileState=enabled\nWantedBy=multi-user.target"
 
