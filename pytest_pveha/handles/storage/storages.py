@@ -71,6 +71,8 @@ class Defined:
     """lvm: its volume group."""
     portals: int = 0
     """nvmeof: the number of its portals."""
+    by_kernel: bool = False
+    """rbd: whether the kernel maps its images (``krbd``)."""
 
     @property
     def in_qemu(self) -> bool:
@@ -338,6 +340,7 @@ def _defined(row: JsonObject) -> Defined:
         pool=row.word("pool", ""),
         external=bool(row.values.get("monhost")),
         group=row.word("vgname", ""),
+        by_kernel=row.truth("krbd", False),
         portals=len(re.findall(r"[^,;\s]+", row.word("portals", ""))) if row.word("type") == NVME else 0,
     )
 

@@ -1,7 +1,7 @@
 """The commands that free a guest from the disks and images that only its node has.
 
 Sources: qemu-server 9.2.6 (CLI/qm.pm; API2/Qemu.pm, move_vm_disk; QemuServer.pm, clone_disk and vmconfig_update_disk),
-pve-container 6.1.10 (CLI/pct.pm; API2/LXC.pm, move_volume) and pve-manager 9.2 (CLI/pvesr.pm).
+pve-container 6.1.16 (CLI/pct.pm; API2/LXC.pm, move_volume) and pve-manager 9.2 (CLI/pvesr.pm).
 """
 
 from __future__ import annotations
@@ -14,7 +14,9 @@ from itertools import count
 from typing import Final
 
 from pytest_pveha.faults.safety.objections.backups import NEARFULL
+from pytest_pveha.handles.guests import machine_types
 from pytest_pveha.handles.guests.guest_devices import Drive, option
+from pytest_pveha.handles.storage.storages import LVM, Defined
 from pytest_pveha.observe.failover.obstacles import missing_disks
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
@@ -26,6 +28,8 @@ from pytest_pveha.terms.repairs import Repair, command
 from pytest_pveha.terms.sizes import gib
 
 _IMAGE: Final = "A CD drive holds an image that other nodes don't have."
+_SWITCHES_AIO: Final = (10, 0)
+"""The first machine version whose disks get the target's default ``aio`` while they move."""
 
 
 class DriveRepairs:
@@ -103,16 +107,42 @@ class DriveRepairs:
             return Repair(cause, f"{choice} Then move it to {target}.")
         tool, *verb = ("qm", "disk", "move") if guest.is_vm else ("pct", "move-volume")
         moves = tuple(on_its_node(tool, *verb, guest.number, disk.key, target, "--delete", "1") for disk in disks)
-        if guest.is_vm and all(disk.key != "tpmstate0" for disk in disks):
+        why_stop = self._why_stop(sid, disks, target)
+        if why_stop is None:
             return Repair(cause, f"Move it to {target}. The VM keeps running.", moves)
         stop, start = on_its_node(tool, "shutdown", guest.number), on_its_node(tool, "start", guest.number)
         if sid in self._cluster.manager.services:  # HA only files the request
             wait = ("qm", "wait", guest.number) if guest.is_vm else ("lxc-wait", "-n", guest.number, "-s", "STOPPED")
             stop = f"{command('ha-manager', 'set', sid, '--state', 'stopped')} && {on_its_node(*wait)}"
             start = command("ha-manager", "set", sid, "--state", "started")
-        what = "A TPM state" if guest.is_vm else "A container's volume"
-        remedy = f"Move it to {target}. {what} moves only while its guest is stopped, so choose a time for that."
+        if guest.is_container and self._facts.hardware(sid).config.get("protection", "0") != "0":
+            unprotect = on_its_node(tool, "set", guest.number, "--protection", "0")
+            protect = on_its_node(tool, "set", guest.number, "--protection", "1")
+            moves = (unprotect, *moves, protect)
+        remedy = f"Move it to {target}. {why_stop}, so choose a time for that."
         return Repair(cause, remedy, (stop, *moves, start))
+
+    def _why_stop(self, sid: str, disks: Sequence[Drive], target: str) -> str | None:
+        """Return why these disks can't move while their guest runs; None if they can."""
+        if GuestId.of(sid).is_container:
+            return "A container's volume moves only while its guest is stopped"
+        if any(disk.key == "tpmstate0" for disk in disks):
+            return "A TPM state moves only while its guest is stopped"
+        if any(self._is_held_by_io_uring(sid, disk, target) for disk in disks):
+            return "A disk with aio=io_uring, the default, moves to that storage only while its guest is stopped"
+        return None
+
+    def _is_held_by_io_uring(self, sid: str, disk: Drive, target: str) -> bool:
+        """Return whether Proxmox VE refuses the move online (qemu-server 9.2.26, clone_disk_check_io_uring)."""
+        config, storages = self._facts.hardware(sid).config, self._cluster.storages
+        cache = option(config, disk.key, "cache")
+        is_direct = cache in ("none", "directsync") if cache else storages[disk.storage].type != "btrfs"
+        if disk.key == "efidisk0" or _takes_io_uring(storages[target], is_direct=is_direct):
+            return False
+        if aio := option(config, disk.key, "aio"):
+            return aio == "io_uring"
+        uses_io_uring = _takes_io_uring(storages[disk.storage], is_direct=is_direct)
+        return uses_io_uring and machine_types.version(self._facts.machine(sid)) < _SWITCHES_AIO
 
     def _replication(self, sid: str, cause: str, nodes: Collection[str]) -> Repair:
         """A job's id is its guest's number and one of its own. A guest can have only one job for each target."""
@@ -130,3 +160,8 @@ class DriveRepairs:
                 commands.append(on_its_node("pvesr", "create-local-job", next(free_ids), node))
         remedy = "Replicate it, and wait for the first run. A failover loses the writes since the last one."
         return Repair(cause, remedy, tuple(commands))
+
+
+def _takes_io_uring(storage: Defined, *, is_direct: bool) -> bool:
+    """Return whether io_uring is the default there (qemu-server, Drive.pm). ``is_direct``: the disk has no cache."""
+    return storage.type not in (LVM, "cifs") and (is_direct or not storage.by_kernel)

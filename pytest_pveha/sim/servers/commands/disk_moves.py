@@ -1,4 +1,4 @@
-"""qm disk move and pct move-volume. Refusals: qemu-server 9.2.6, move_vm_disk; pve-container 6.1.10, move_volume."""
+"""qm disk move and pct move-volume. Refusals: qemu-server 9.2.6, move_vm_disk; pve-container 6.1.16, move_volume."""
 
 from __future__ import annotations
 
@@ -41,6 +41,8 @@ def _refusal(facts: NodeFacts, guest: Guest, config: dict[str, str], key: str, s
         return f"{'VM' if guest.kind == 'vm' else 'CT'} is locked ({guest.lock})"
     if guest.kind == "ct" and guest.processes:
         return "cannot move volumes of a running container"
+    if guest.kind == "ct" and config.get("protection") == "1":
+        return "cannot move volumes of a protected container - protection mode enabled"
     if key not in config:
         return f"disk '{key}' does not exist"
     if "media=cdrom" in config[key] and "cloudinit" not in config[key]:

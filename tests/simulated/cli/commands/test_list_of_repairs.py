@@ -42,3 +42,24 @@ def test_a_masked_daemon_is_unmasked_before_it_is_started() -> None:
         listed = site.type("check", SITE).out
     commands = [line.strip() for line in listed.splitlines() if line.startswith("      systemctl")]
     assert commands == ["systemctl unmask pvestatd  # on pve2", "systemctl enable --now pvestatd  # on pve2"], listed
+
+
+@pytest.mark.parametrize(("version", "stopped"), [("8.4.1", ["110", "112"]), ("9.2.11", ["112"])])
+def test_a_move_that_proxmox_refuses_as_it_is_gets_its_further_steps(version: str, stopped: list[str]) -> None:
+    """A disk with io_uring doesn't move online to thick LVM, and a protected container's volume doesn't move."""
+    local = {"node": "pve1", "storage": "local-lvm"}
+    guests = [
+        local | {"id": "vm:110"},
+        {"id": "vm:111", "node": "pve1", "settings": {"scsi1": "local-lvm:vm-111-disk-1,aio=native,size=8G"}},
+        {"id": "vm:112", "node": "pve1", "settings": {"scsi1": "local-lvm:vm-112-disk-1,aio=io_uring,size=8G"}},
+        local | {"id": "ct:113", "settings": {"protection": "1"}},
+    ]
+    with lasting_site(small_site(guests=guests, version=version, storages={"shared": {"type": "san"}})) as site:
+        listed = site.type("check", SITE).out
+    commands = [line.strip().partition("  #")[0] for line in listed.splitlines() if line.startswith("      ")]
+    assert [line.split()[-1] for line in commands if "qm wait" in line] == stopped, listed
+    assert [line for line in commands if line.startswith("pct")] == [
+        "pct set 113 --protection 0",
+        "pct move-volume 113 rootfs shared --delete 1",
+        "pct set 113 --protection 1",
+    ]
