@@ -145,9 +145,15 @@ def _may_have_a_bond(wiring: RingWiring) -> bool:
 
 
 def _has_own_address(wiring: RingWiring, bond: str) -> bool:
-    """Return whether the node has an address over the bond, or on a link that may lead there, as Open vSwitch's do."""
-    with_address = [link for link in wiring.links if wiring.addresses_on(link)]
-    return any(bond in wiring.bonds(link) or wiring.kind(link) == bonds.OPEN_VSWITCH for link in with_address)
+    """Return whether the node has an address over a member of the bond, or on a link that may lead there.
+
+    A VLAN may sit on the member itself, as for iSCSI. Open vSwitch doesn't show where its links lead.
+    """
+    members = wiring.cards(bond)
+    for link in filter(wiring.addresses_on, wiring.links):
+        if bond in wiring.bonds(link) or members & wiring.cards(link) or wiring.kind(link) == bonds.OPEN_VSWITCH:
+            return True
+    return False
 
 
 def cables_of(node: str, wiring: RingWiring, networks: Sequence[GuestNetwork]) -> NodeCables:

@@ -182,12 +182,24 @@ ADDRESS = {"addr_info": [{"local": "192.0.2.1"}]}
         (BRIDGED | {"eno1": link(**ADDRESS)}, [False], 0),
         (BRIDGED | {"vmbr0": link("bridge", **ADDRESS)}, [True], 0),
         (BRIDGED | {"bond0.7": link("vlan", link="bond0", **ADDRESS)}, [True], 0),
+        (BRIDGED | {"eno3.50": link("vlan", link="eno3", **ADDRESS)}, [True], 0),
         (BRIDGED | {"eno1": link(master="vmbr0")}, [], 1),
         ({"vmbr0": link("openvswitch")}, [], 1),
         ({"vmbr0": link("bridge"), "vxlan1": link("vxlan", master="vmbr0")}, [], 1),
         ({"vmbr0": link("bridge"), "eno1": link(master="vmbr0")}, [], 0),
     ],
-    ids=["only guests", "link-local", "another NIC", "the bridge", "a VLAN", "two uplinks", "OVS", "VXLAN", "no bond"],
+    ids=[
+        "only guests",
+        "link-local",
+        "another NIC",
+        "the bridge",
+        "a VLAN",
+        "a member's VLAN",
+        "two uplinks",
+        "OVS",
+        "VXLAN",
+        "no bond",
+    ],
 )
 def test_a_bond_is_shared_if_the_node_has_an_address_over_it(links, is_shared, remains):
     network = GuestNetwork(NicLink("vmbr0", 0), 1500, {}, {node: Port(node, 1500) for node in ("pve1", "pve2")})
