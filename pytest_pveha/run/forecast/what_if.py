@@ -1,4 +1,4 @@
-"""What happens if a node, a corosync link, a storage, a Ceph host or the quorum device fails. Only reads the site."""
+"""What happens if a node, a room, a corosync link, a storage, a Ceph host or the quorum device fails. Only reads."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from pytest_pveha.run.forecast.words import about, sentences
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.lists import listed
 
-Kind = Literal["node", "link", "storage", "ceph-host", "quorum-device"]
+Kind = Literal["node", "room", "link", "storage", "ceph-host", "quorum-device"]
 
 _STAYS_DOWN = ("no-memory", "cannot-start", "no-node", "not-recovered", "stops")
 _UNMEASURED = MeasuredTimes()
@@ -39,7 +39,7 @@ class FailureRow:
 
     kind: Kind
     name: str
-    """As in the topology: the node, the link's number, the storage, the Ceph host, or the quorum device's address."""
+    """As in the topology: the node, room, storage or Ceph host, the link's number, or the quorum device's address."""
     title: str
     """Such as ``pve2 fails``."""
     sentences: tuple[str, ...]
@@ -96,6 +96,7 @@ def what_if(site: Site, measured: MeasuredTimes = _UNMEASURED, rto: Mapping[str,
     layout = topology(state, links, ceph)
     rows = [
         *(_node(state, node.name, ceph.get(node.name), measured, rto) for node in layout.nodes),
+        *(_room(state, room, measured, rto) for room in site.layout.rooms if len(site.layout.rooms) > 1),
         *_links(state, links),
         *(_storage(state, state.storages[storage.name], ceph) for storage in layout.storages),
         *(_ceph_host(state, host, loss) for host, loss in ceph.items()),
@@ -139,6 +140,27 @@ def _node(
     unprotected = bool(guests) and not state.manager.services
     single_point = not quorate or unprotected or any(guest.fate in _STAYS_DOWN for guest in guests)
     return FailureRow("node", node, title, tuple(lines or ["No guest runs there."]), single_point, tuple(guests))
+
+
+def _room(state: ClusterState, room: str, measured: MeasuredTimes, rto: Mapping[str, float]) -> FailureRow:
+    """Return the row for the loss of a room's nodes, and of the quorum device if it stands there."""
+    layout, votes, title = state.site.layout, state.votes, f"room {room} fails"
+    lost = [node for node in layout.rooms[room] if node in state.online]
+    left = votes.left(lost, device=layout.device_room != room)
+    if left < votes.needed:
+        others = [node for node in state.online if node not in lost]
+        stopped = _stopped(state, {sid for sid, node in state.running.items() if node in lost}, "quorum is lost")
+        said = (f"The cluster loses quorum: it needs {votes.needed} votes and keeps {left}.", *_resets(state, others))
+        return FailureRow("room", room, title, said, True, (*stopped, *_stopped_by_resets(state, others)))
+    guests = [node_loss.with_data_loss(state, guest) for guest in node_loss.outcomes(state, lost, measured)]
+    guests = [replace(guest, rto=rto.get(guest.sid)) for guest in guests]
+    needs = hanging(state.state, lost)
+    lines = [*_hanging(state, needs), *sentences(guests)] or ["No guest runs there."]
+    if any(storage.shared for storage in state.storages.values()):
+        lines.append("That holds if the shared storages survive the room's loss.")
+    loses_a_disk = any(need.use == "disk" for need in needs.values())
+    single_point = loses_a_disk or any(guest.fate in _STAYS_DOWN for guest in guests)
+    return FailureRow("room", room, title, tuple(lines), single_point, tuple(guests))
 
 
 def _with_start_at_boot(state: ClusterState, guest: TimedOutcome) -> TimedOutcome:

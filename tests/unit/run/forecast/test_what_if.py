@@ -12,6 +12,7 @@ import pytest
 from pytest_pveha.errors import AuthRefused, SiteError
 from pytest_pveha.handles.ceph.api import CephDaemons, PoolSize
 from pytest_pveha.handles.ceph.status import CephStatus
+from pytest_pveha.handles.layout import Layout
 from pytest_pveha.handles.network.ring_cards import RingWiring
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.kinds import RecoveryTimes
@@ -311,3 +312,11 @@ def test_run_reads_only_the_lost_guests_and_each_only_once() -> None:
     assert [(path, count) for path, count in cluster.asked.items() if "qemu" in path] == [
         ("/nodes/n2/qemu/100/config", 1)
     ]
+
+
+def test_the_small_room_is_survived_and_the_large_one_is_a_single_point() -> None:
+    layout = Layout(rooms={"north": ("n1", "n2", "n3"), "south": ("n4", "n5")})
+    forecast = what_if(Cluster([Vm("erp", "n1"), Vm("vpn", "n4")], count=5).site(layout=layout))
+    north, south = row(forecast, "room", "north"), row(forecast, "room", "south")
+    assert (north.single_point, fates(north)) == (True, {"erp": "stops", "vpn": "stops"})
+    assert (south.single_point, fates(south)) == (False, {"vpn": "restarts"})
