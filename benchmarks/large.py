@@ -24,6 +24,7 @@ from pytest_pveha.clock import SECOND
 from tests.support import whole_run
 from tests.support.lasting_site import SITE, lasting_site
 from tests.support.ordinary_site import site_to_accept
+from tests.support.signer import vouched_for
 from tests.support.warm_start import COLD
 
 LIMIT = 8 * 3600
@@ -114,8 +115,8 @@ def _hours(journal: Path) -> float:
 
 def seconds_to_verify(record: Path) -> float:
     """Return the wall time of ``pveha verify`` in a new process; infinite unless it computes the same record."""
+    words = [sys.executable, "-m", "pytest_pveha", "verify", str(record), vouched_for(record.parent)]
     begin = time.monotonic()
-    words = [sys.executable, "-m", "pytest_pveha", "verify", str(record)]
     done = subprocess.run(words, env=os.environ | COLD, capture_output=True, text=True, check=False)
     return time.monotonic() - begin if done.returncode == 0 and "NOT C" not in done.stdout else inf
 

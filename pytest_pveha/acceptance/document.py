@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, fields, is_dataclass, replace
 from enum import Enum
@@ -26,10 +25,10 @@ from pytest_pveha.acceptance.signed_page import fit_on_page_one, signed_page
 from pytest_pveha.acceptance.stored import same_id
 from pytest_pveha.judge import naming
 from pytest_pveha.judge.stored_verdict import Stall
-from pytest_pveha.logbook.evidence.manifest import ALLOWED_SIGNERS, MANIFEST, RECORD, SIGNATURE, SOURCES
-from pytest_pveha.logbook.evidence.sshsig import NAMESPACE
+from pytest_pveha.logbook.evidence.manifest import MANIFEST, RECORD, SOURCES
 from pytest_pveha.results.history.software import PACKAGE, PROXMOX
 from pytest_pveha.results.report import badges, come_back, results, stalls
+from pytest_pveha.results.report.html import CHECK_SIGNATURE, VERIFY
 from pytest_pveha.results.report.summary import Summary
 from pytest_pveha.terms import durations, grouping, words
 from pytest_pveha.terms.come_back import QUESTION
@@ -230,20 +229,20 @@ def _about(record: Record) -> RecordTable:
 
 def _how_to_check(record: Record) -> RecordTable:
     """Return the key's fingerprint, and the commands with which a third party checks the record."""
-    key, verify, by_hand = "None. Checksums show damage, but not who wrote the record.", "pveha verify .", []
+    key, by_hand = "None. Checksums show damage, but not who wrote the record, so nobody can verify it.", []
+    with_our_tool = []
     if record.key:
-        key = f"{record.key}\nHave the signer confirm this fingerprint. The check of the signature must print it too."
-        verify += f" --allowed-signers {ALLOWED_SIGNERS}"
-        signer = shlex.quote(record.signer or "")
-        by_hand = [f"ssh-keygen -Y verify -f {ALLOWED_SIGNERS} -I {signer} -n {NAMESPACE} -s {SIGNATURE} < {MANIFEST}"]
+        key = f"{record.key}\nA forger would print another one here, so ask the signer for the FINGERPRINT below."
+        with_our_tool = [f"{VERIFY}\nType it in the record's folder. It computes the record again from its runs."]
+        by_hand = [CHECK_SIGNATURE]
     by_hand.append(
         f"sha256sum --strict -c {MANIFEST} {SOURCES} && sha256sum {RECORD}\n"
         "This checks the record's files and each run's list of files. The last checksum is at the foot of this page."
     )
     rows = [
         ["Key", key],
-        ["With pytest-pveha", f"{verify}\nType it in the record's folder. It computes the record again from its runs."],
-        *(["Without it", command] for command in by_hand),
+        *(["With pytest-pveha", command] for command in with_our_tool),
+        *(["With stock tools", command] for command in by_hand),
     ]
     return RecordTable(HOW_TO_CHECK, FACTS, rows, background=True, whole=True)
 

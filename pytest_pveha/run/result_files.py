@@ -19,6 +19,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.verdict import dump
 from pytest_pveha.logbook.evidence import sshsig, timestamp
+from pytest_pveha.logbook.evidence.handed_over import came_with
 from pytest_pveha.logbook.evidence.seal import NO_KEY, seal
 from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.logbook.private import private_file
@@ -237,7 +238,7 @@ class ResultFiles:
     def _seal(self, folder: Path) -> list[str]:
         """Write the manifest, signed if the key works and otherwise unsigned. Return lines that say which."""
         identity = self._inventory.model.evidence.signer
-        check, trouble = f"check with: pveha verify {shell_word(folder)}", ""
+        trouble = ""
         with contextlib.ExitStack() as stack:
             try:
                 key = stack.enter_context(self._signing_key())
@@ -245,7 +246,8 @@ class ResultFiles:
                 key, trouble = None, str(error)
             try:
                 if key is not None:
-                    return [f"sealed: signed by {seal(folder, key, identity)}; {check}"]
+                    signer = seal(folder, key, identity)
+                    return [f"sealed: signed by {signer}; check with: {_verify_command(folder, key)}"]
             except PvehaError as error:
                 trouble = str(error)
         try:
@@ -253,7 +255,7 @@ class ResultFiles:
         except PvehaError as error:
             return [f"NOT SEALED: {error}"]
         why = trouble or NO_KEY
-        return [f"NOT SIGNED: {why}", f"the folder has only its checksums, in MANIFEST; {check}"]
+        return [f"NOT SIGNED: {why}", "the folder has only its checksums, in MANIFEST, so nobody can verify it"]
 
     def _timestamp(self, folder: Path) -> list[str]:
         """Have the inventory's authority timestamp the seal, if it names one. Return a line with the result."""
@@ -274,6 +276,18 @@ def _has_whole_junit(folder: Path) -> bool:
         return (folder / "junit.xml").read_bytes().rstrip().endswith(b"</testsuites>")
     except OSError:
         return False
+
+
+def _verify_command(folder: Path, key: Path) -> str:
+    """Return the command that verifies the folder: by the key's public file if that can be trusted, or by its hash."""
+    blob = sshsig.public_key(key)
+    public = key if key.suffix == ".pub" else Path(f"{key}.pub")
+    with contextlib.suppress(PvehaError, OSError):  # there is no such file
+        if sshsig.public_key(public) == blob and not came_with(folder, public):
+            if public.is_relative_to(Path.cwd()):
+                public = public.relative_to(Path.cwd())
+            return f"pveha verify {shell_word(folder)} --allowed-signers {shell_word(public)}"
+    return f"pveha verify {shell_word(folder)} --fingerprint {sshsig.Signature(blob, sshsig.NAMESPACE).fingerprint}"
 
 
 def _findings(inventory: InventoryFile) -> dict[str, Any]:

@@ -77,5 +77,7 @@ def test_the_three_commands_end_in_a_complete_and_signed_record(tmp_path: Path) 
         assert pdf.read_bytes().startswith(b"%PDF")
         requirements = json.loads(pdf.with_suffix(".json").read_text())["completeness"]["requirements"]
         assert {requirement["state"] for requirement in requirements} == {"proven"}
-        assert typed(programs, here, f"pveha verify {pdf.parent}").returncode == 0
+        assert (
+            typed(programs, here, f"pveha verify {pdf.parent} --allowed-signers prod.signing-key.pub").returncode == 0
+        )
         assert pdf.with_name("MANIFEST.sig").exists()

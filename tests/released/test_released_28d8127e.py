@@ -40,7 +40,6 @@ def test_they_are_verified_if_our_rules_give_another_record(site: Path, monkeypa
     for record in records_in(site):
         result = recompute(record)
         assert result.findings == []
-        assert result.limit
         assert ["NOT COMPUTED AGAIN" in line and "0.7.0" in line for line in result.lines] == [True]
 
 

@@ -23,6 +23,7 @@ from pytest_pveha.staging.moves.changes import name_of
 from pytest_pveha.terms.found_guests import WITHOUT_HA, FoundGuest
 from tests.simulated.cli.commands.cli_kit import Shell
 from tests.support.plan_kit import downtime
+from tests.support.signer import vouched_for
 
 RELEASE = Path(__file__).with_name("58f7dd6e")
 QUICK, UPDATE = "8c2b580f", "0665a217"
@@ -130,9 +131,10 @@ def entry(shell: Shell) -> Path:
 @pytest.mark.slow
 @pytest.mark.usefixtures("entry")
 def test_the_stopped_update_is_verified(shell: Shell) -> None:
-    done = shell.pveha("verify", *shell.place.glob(f"reports/shop/*-{UPDATE}"))
-    assert done.code == 0, done.out
-    assert done.lines[-1].startswith("INTACT, NOT SIGNED: ")
+    (run,) = shell.place.glob(f"reports/shop/*-{UPDATE}")
+    unsigned = shell.pveha("verify", run)
+    assert (unsigned.code, "INTACT" in unsigned.out) == (6, True), unsigned.out
+    assert shell.pveha("verify", run, vouched_for(run)).code == 0
 
 
 @pytest.mark.usefixtures("entry")

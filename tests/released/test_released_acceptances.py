@@ -45,7 +45,7 @@ def test_the_run_still_completes_a_record_with_the_same_keys(shell: Shell, site:
     assert (done.code, now["verdict"]) == (0, then["verdict"]), done.out
     assert now["continues"]["folder"] == old.name
     again = recompute(new)
-    assert (again.findings, again.limit) == ([], "")
+    assert (again.findings, [line for line in again.lines if "NOT C" in line]) == ([], [])
     assert shell.pveha("due", "site.yml").code == 0
     # a list that was empty had no keys to lose
     assert [loss for loss in lost(shape(then), shape(now)) if " was None and is " not in loss] == []

@@ -19,6 +19,7 @@ from pytest_pveha.logbook.open_runs import open_faults
 from pytest_pveha.results.history import history
 from pytest_pveha.run.forecast.track_record import TrackRecord, measured, track_record
 from tests.simulated.cli.commands.cli_kit import Shell
+from tests.support.signer import vouched_for
 
 RELEASE = Path(__file__).with_name("db7284c")
 QUICK, WATCH = RUNS = ("aa6f5da1", "33069517")
@@ -33,7 +34,7 @@ def site(tmp_path: Path) -> Path:
 @pytest.mark.slow
 def test_a_watched_update_is_verified_judged_and_reported(shell: Shell, site: Path) -> None:
     (run,) = site.glob(f"reports/*/*-{WATCH}")
-    assert shell.pveha("verify", run).code == 0
+    assert shell.pveha("verify", run, vouched_for(run)).code == 0
     done = shell.pveha("judge", "--print", run)
     assert (done.code, json.loads(done.out)["verdict"]) == (0, "accepted (watched, simulated)")
     assert shell.pveha("report", run).code == 0

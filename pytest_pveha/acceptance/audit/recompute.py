@@ -39,7 +39,6 @@ from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.sealed import JOURNAL
 
 _MOST_ROWS: Final = 20
-_NOT_COMPUTED: Final = "the record was not computed again"
 _OF_ONE_PRINT: Final = re.compile(rb"\(D:\d{14}[-+]\d\d'\d\d'\)|\[<[0-9a-f]{32}><[0-9a-f]{32}>\]")
 """A PDF's dates and its id, which differ each time that it is drawn."""
 
@@ -83,7 +82,7 @@ def _without_inputs(folder: Path, site: Path, sealed: Mapping[str, Any]) -> Reco
 
 def _under_other_rules(folder: Path, site: Path, rules: int) -> Recomputation:
     """Return the result for a record that this version can't compute. Newer rules than its own leave a doubt."""
-    result = Recomputation(limit=_NOT_COMPUTED)
+    result = Recomputation()
     newest = rules
     for name in sources_of(folder):
         with suppress(EvidenceError):  # it isn't here, or it is an incident
@@ -104,7 +103,6 @@ def _compare(folder: Path, site: Path, inputs: RecordInputs, result: Recomputati
     _check_names(folder, inputs, result)
     archive = _judged_again(site, inputs, result)
     if archive is None:
-        result.limit = _NOT_COMPUTED
         return
     record = inputs.record(inputs.status(archive))
     if _is_same(folder / RECORD, dumped(record)):
@@ -114,8 +112,6 @@ def _compare(folder: Path, site: Path, inputs: RecordInputs, result: Recomputati
         _report_rows(folder, dumped(record), inputs, result)
     uncounted = inputs_check.uncounted_runs(site, inputs, archive)
     result.findings += inputs_check.contradictions(site, inputs, archive, uncounted)
-    if not result.limit and not all(run.is_later for run in uncounted):
-        result.limit = "the archive has earlier runs that the record doesn't count"
     about_exceptions = inputs_check.about_exceptions(site, inputs, folder.resolve().name)
     for remark in (*inputs_check.remarks(site, inputs, uncounted), *about_exceptions):
         result.says("archive", remark)
@@ -162,7 +158,7 @@ def _judged_again(site: Path, inputs: RecordInputs, result: Recomputation) -> Ar
     if older:
         result.says("runs", f"made under other rules, so that the sealed verdict counts: {older} of {len(runs)}")
     if lacking:
-        result.says("record", f"NOT COMPUTED AGAIN: {listed(lacking)}")
+        result.cant_tell(f"{listed(lacking)}. It needs the site's whole folder, and the packages of its runs")
     return None if lacking or len(entries) < len(runs) else archive_of(site, inputs, entries)
 
 
@@ -187,7 +183,7 @@ def _compare_files(folder: Path, files: Mapping[str, bytes], inputs: RecordInput
     if unchecked:
         names = listed(unchecked, len(unchecked))
         result.says("pages", f"NOT CHECKED, because this installation doesn't write them alike: {names}")
-        result.limit = "not all pages were checked, so compare the lines above with the paper, and read acceptance.json"
+        result.says("pages", f"compare the lines below with the paper, and read {RECORD}")
 
 
 def _is_same(path: Path, content: bytes) -> bool:

@@ -54,7 +54,7 @@ def check_pages(folder: Path) -> Recomputation:
         names = listed(others, len(others))
         result.says("pages", f"not drawn again, and only searched for a false “Accepted” in the headline: {names}")
     if any(name in _OURS for name in others):
-        result.limit = "another version drew its pages, so compare them with the verdict above"
+        result.says("pages", "another version drew them, so compare them with the verdict above")
     return result
 
 

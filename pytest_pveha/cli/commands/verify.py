@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import re
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -24,8 +25,9 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         description=(
             "Checks that a folder's files are unchanged since they were sealed, who sealed them, and that a run's "
             "journal gives its verdict and pages. An acceptance record is computed again from the runs beside it. "
-            "Exit code 0: VERIFIED or INTACT; 6: that needs a package or a version that isn't installed here; "
-            "1: anything else. docs/how-to/verify-evidence.md does the same with ssh-keygen and sha256sum alone."
+            "Exit code 0: VERIFIED, which needs a key or a fingerprint that didn't come with the folder; 1: it was "
+            "changed; 6: can't tell, because a signature, its owner, a run or a package is missing. "
+            "docs/how-to/verify-evidence.md checks the seal with ssh-keygen and sha256sum alone."
         ),
     )
     parser.add_argument(
@@ -34,12 +36,14 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         type=Path,
         help="the folder of a record, a run (reports/latest) or an incident, or a file in it, such as the PDF",
     )
-    parser.add_argument(
+    signer = parser.add_mutually_exclusive_group()
+    signer.add_argument(
         "--allowed-signers",
         metavar="FILE",
         type=Path,
         help="who may sign: a .pub file, or ssh-keygen's list of allowed signers; obtained independently of the run",
     )
+    signer.add_argument("--fingerprint", metavar="SHA256:…", help="instead: the key's fingerprint, from its owner")
     parser.add_argument("--identity", metavar="ID", help="who must have signed; without it, any of the allowed signers")
     parser.add_argument(
         "--approvers",
@@ -53,7 +57,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         type=Path,
         help="the certificates of the timestamp authority, obtained independently; then a run without timestamp fails",
     )
-    parser.add_argument("--signed", action="store_true", help="also return exit code 1 if the run isn't signed")
     parser.set_defaults(run=run)
 
 
@@ -71,11 +74,13 @@ def run(options: argparse.Namespace) -> int:
     ):
         if path is not None and not path.is_file():
             raise UsageError(f"{option} {path}: there is no such file")
+    fingerprint = _fingerprint(options)
     try:
         document = document_in(folder)
         report = verify_run(
             folder,
             allowed_signers=options.allowed_signers,
+            fingerprint=fingerprint,
             identity=options.identity,
             approvers=options.approvers,
             timestamp_ca=options.timestamp_ca,
@@ -91,12 +96,24 @@ def run(options: argparse.Namespace) -> int:
         return CANT_TELL
     for line in report.lines:
         prose(line)
-    if (report.ok or report.cant_tell) and options.signed and not report.signed:
-        complain("--signed: this run is not signed")
-        return DOES_NOT_HOLD
-    if report.ok:
+    if report.is_verified:
         return HOLDS
     return CANT_TELL if report.cant_tell else DOES_NOT_HOLD
+
+
+def _fingerprint(options: argparse.Namespace) -> str | None:
+    """Return the given fingerprint as ssh-keygen prints it. Raises UsageError if it is none."""
+    if options.fingerprint is None:
+        return None
+    if options.identity is not None:
+        raise UsageError("--identity needs --allowed-signers, because a fingerprint has no name")
+    digits = options.fingerprint.strip().removeprefix("SHA256:")
+    if not re.fullmatch(r"[A-Za-z0-9+/]{43}", digits):
+        raise UsageError(
+            f"--fingerprint {options.fingerprint}: expected SHA256: and 43 characters. Ask the signer for it; "
+            "`ssh-keygen -lf KEY` prints it"
+        )
+    return f"SHA256:{digits}"
 
 
 def _folder_of(given: Path) -> Path:

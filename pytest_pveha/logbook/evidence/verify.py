@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -11,6 +11,7 @@ from pathlib import Path
 from pytest_pveha.errors import BadSignature, EvidenceError
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.logbook.evidence.approved import check_approval
+from pytest_pveha.logbook.evidence.handed_over import came_with
 from pytest_pveha.logbook.evidence.manifest import (
     ALLOWED_SIGNERS,
     INCIDENTS,
@@ -30,7 +31,19 @@ from pytest_pveha.logbook.evidence.manifest import (
 from pytest_pveha.logbook.evidence.timestamp import check_timestamp
 from pytest_pveha.logbook.rules import other_rules, rules_of
 
-OWN_KEY = "but the key came with the run: this proves that nothing was changed, not who signed"
+UNSIGNED = "this folder isn't signed, so anybody could have changed it and listed new checksums"
+NO_SIGNER = (
+    "anybody can change a folder and sign it again. Ask its owner for the public key or its fingerprint, and add "
+    "--allowed-signers FILE or --fingerprint FINGERPRINT"
+)
+OTHER_SIGNER = (
+    "it is signed with a key that you didn't allow, and whoever changes a folder can sign it again. Don't rely on it, "
+    "unless its owner confirms that key"
+)
+CAME_WITH_IT = (
+    "{file} came with the evidence, so whoever changed that could have replaced it too. Get it from its owner, and "
+    "keep it outside of the reports"
+)
 
 _LARGEST_CHANGED = 64 * 2**20
 """The bytes up to which we still parse a changed file, to tell what differs. A bad copy can have any size."""
@@ -42,8 +55,8 @@ _SOURCE = re.compile(rf"^([0-9a-f]{{64}})  \.\./\.\./((?:{INCIDENTS}/)?[^./\0\n]
 class VerifyReport:
     """The result of verifying a run folder.
 
-    ``ok`` means that there are no findings. An unsigned run is ``ok`` too, unless allowed signers were given: check
-    ``signed`` and ``signer`` as well, or read the last of ``lines``.
+    ``ok`` only means that there are no findings, which also holds for a forgery that was sealed again. The answer for a
+    reader is ``is_verified``.
     """
 
     ok: bool
@@ -52,11 +65,13 @@ class VerifyReport:
     simulated: bool
     signed: bool
     lines: list[str]
+    is_verified: bool = False
+    """Whether there are no findings, and the key is one that the reader got by another way."""
 
     @property
     def cant_tell(self) -> bool:
-        """Whether the only finding is that the verdict can't be derived on this machine."""
-        return _cant_tell(self.findings)
+        """Whether it isn't verified, although nothing shows a change."""
+        return not self.is_verified and not _changes(self.findings)
 
 
 @dataclass(slots=True)
@@ -65,8 +80,6 @@ class Recomputation:
 
     lines: list[str] = field(default_factory=list)
     findings: list[SealFinding] = field(default_factory=list)
-    limit: str = ""
-    """A clause for the report's last line, if not everything was checked."""
 
     def says(self, topic: str, text: str) -> Recomputation:
         self.lines.append(f"{topic:<11}{text}")
@@ -78,14 +91,18 @@ class Recomputation:
 
     def cant_tell(self, why: str) -> Recomputation:
         self.findings.append(SealFinding("measure", RECORD, why))
-        return self.says("record", f"can't be derived here: {why}")
+        return self.says("record", f"NOT COMPUTED AGAIN: {why}")
 
 
 @dataclass(frozen=True, slots=True)
 class _Seal:
     signed: bool
-    signer: str | None
     line: str
+    signer: str | None = None
+    key: str = ""
+    """The fingerprint of a good signature."""
+    doubt: str = ""
+    """Why the reader can't tell who sealed the folder."""
     findings: tuple[SealFinding, ...] = ()
 
 
@@ -93,6 +110,7 @@ def verify_run(
     run_dir: Path,
     *,
     allowed_signers: Path | None = None,
+    fingerprint: str | None = None,
     identity: str | None = None,
     approvers: Path | None = None,
     timestamp_ca: Path | None = None,
@@ -107,7 +125,8 @@ def verify_run(
     that, and it is not a finding.
 
     Args:
-        allowed_signers: an allowed_signers or ``.pub`` file that the reader didn't get with the run.
+        allowed_signers: an allowed_signers or ``.pub`` file. One that came with the folder confirms no signer.
+        fingerprint: instead, that of the key which must have signed.
         identity: who must have signed; by default anybody in ``allowed_signers``.
         approvers: an allowed_signers file of those who may approve. If given, the run must have an approval.
         timestamp_ca: the certificates of the timestamp authority. If given, the run must have a timestamp.
@@ -124,7 +143,7 @@ def verify_run(
         raise EvidenceError(f"{run_dir}: is not a folder; name a run folder, as in reports/latest")
     approvers_text = None if approvers is None else sshsig.read_allowed(approvers, "approvers")
     with ThreadPoolExecutor(1) as beside:  # check signatures with ssh-keygen while the journal is judged
-        seal_check = beside.submit(_check_seal, run_dir, allowed_signers, identity)
+        seal_check = beside.submit(_check_seal, run_dir, allowed_signers, fingerprint, identity)
         approval_check = beside.submit(check_approval, run_dir, approvers_text)
         timestamp_check = beside.submit(check_timestamp, run_dir, timestamp_ca)
         in_manifest = check_files(run_dir)
@@ -142,17 +161,23 @@ def verify_run(
     extended = extended_by_heal(run_dir)
     if not in_manifest:
         files = "every file but the journal" if extended else "every file"
-        lines.append(f"manifest   {files} is as listed in {MANIFEST}, and there is no other file")
+        lines.append(f"manifest   INTACT: {files} is as listed in {MANIFEST}, and there is no other file")
     if extended:
         lines.append(f"journal    {extended}")
     lines.append(f"signature  {seal.line}")
     lines += timestamp
     lines += [f"{'verdict' if rejudge else 'sources':<11}{text}" for text in verdict]
     lines += [*again.lines, *approval]
-    conclusion = _conclusion(findings, seal, allowed_signers)
-    lines.append(f"{conclusion}; but {again.limit}" if again.limit and not findings else conclusion)
-    lines = [_printable(line) for line in lines]
-    return VerifyReport(not findings, findings, seal.signer, simulated, seal.signed, lines)
+    doubts = [seal.doubt] if seal.doubt else []
+    for file in (allowed_signers, approvers, timestamp_ca):
+        if file is not None and came_with(run_dir, file):
+            doubts.append(CAME_WITH_IT.format(file=file))
+    for finding in findings:
+        if finding.kind == "measure":
+            doubts.append(f"its result can't be computed again here: {finding.text}")
+    lines = [_printable(line) for line in (*lines, _conclusion(findings, doubts, seal))]
+    is_verified = not findings and not doubts
+    return VerifyReport(not findings, findings, seal.signer, simulated, seal.signed, lines, is_verified)
 
 
 def _is_too_large(run_dir: Path, finding: SealFinding) -> bool:
@@ -162,7 +187,7 @@ def _is_too_large(run_dir: Path, finding: SealFinding) -> bool:
 def _only_files(findings: list[SealFinding], seal: _Seal) -> VerifyReport:
     """Return the report about a folder whose files differ from the seal, and weren't read any further."""
     lines = [_printable(f"{_label(finding)}  {finding}") for finding in findings]
-    lines.append(_conclusion(tuple(findings), seal, None))
+    lines.append(_conclusion(findings, [], seal))
     return VerifyReport(False, tuple(findings), seal.signer, False, seal.signed, lines)
 
 
@@ -175,59 +200,66 @@ def _printable(line: str) -> str:
     return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in line)
 
 
-def _cant_tell(findings: tuple[SealFinding, ...]) -> bool:
-    return [finding.kind for finding in findings] == ["measure"]
+def _changes(findings: Sequence[SealFinding]) -> list[SealFinding]:
+    """Return the findings without those that only say what this machine can't compute."""
+    return [finding for finding in findings if finding.kind != "measure"]
 
 
-def _conclusion(findings: tuple[SealFinding, ...], seal: _Seal, allowed_signers: Path | None) -> str:
-    """Return the report's last line. Only a run that is signed by a key which the reader gave is called verified."""
-    if _cant_tell(findings):
-        return "CAN'T TELL: the files are as sealed, but this machine can't check that the journal gives the verdict"
-    if findings:
-        return f"NOT VERIFIED: {len(findings)} finding{'s' if len(findings) > 1 else ''}; do not rely on this folder"
-    if not seal.signed:
-        return (
-            "INTACT, NOT SIGNED: nothing was changed by accident, but anyone could have changed it and sealed it again"
-        )
-    if allowed_signers is None:
-        return "INTACT: to check who signed, give a public key that you got by another way (--allowed-signers FILE)"
-    return f"VERIFIED: sealed by {seal.signer}"
+def _conclusion(findings: Sequence[SealFinding], doubts: Sequence[str], seal: _Seal) -> str:
+    """Return the report's last line."""
+    if changes := _changes(findings):
+        return f"NOT VERIFIED: {len(changes)} finding{'s' if len(changes) > 1 else ''}; do not rely on this folder"
+    if doubts:
+        return f"CAN'T TELL: {doubts[0]}"
+    return f"VERIFIED: sealed by {seal.signer}" if seal.signer else f"VERIFIED: sealed with the key {seal.key}"
 
 
-def _check_seal(run_dir: Path, readers_signers: Path | None, identity: str | None) -> _Seal:
-    """Verify the manifest's signature against the reader's allowed signers, or else those in the run folder.
-
-    An unsigned run is a finding only if the reader expects a signer, or the folder has traces of a signature.
-    """
-    allowed_text = None
+def _check_seal(run_dir: Path, readers_signers: Path | None, fingerprint: str | None, identity: str | None) -> _Seal:
+    """Verify the manifest's signature. A missing one is a finding only if the folder has traces of it."""
+    allowed = None
     if readers_signers is not None:
-        allowed_text = sshsig.with_owners(sshsig.read_allowed(readers_signers, "allowed signers"), identity)
-    signature, runs_signers = run_dir / SIGNATURE, run_dir / ALLOWED_SIGNERS
+        allowed = sshsig.with_owners(sshsig.read_allowed(readers_signers, "allowed signers"), identity)
+    signature = run_dir / SIGNATURE
     if not is_plain_file(signature):
-        if allowed_text is not None or identity is not None or runs_signers.exists() or signature.is_symlink():
-            text = "is missing, but a signature is expected"
-            return _Seal(
-                signed=False, signer=None, line="missing", findings=(SealFinding("unsigned", SIGNATURE, text),)
-            )
-        return _Seal(signed=False, signer=None, line="none: this run was not signed")
+        if (run_dir / ALLOWED_SIGNERS).exists() or signature.is_symlink():
+            missing = SealFinding("unsigned", SIGNATURE, "is missing, but a signature is expected")
+            return _Seal(signed=False, line="missing", findings=(missing,))
+        return _Seal(signed=False, line="none", doubt=UNSIGNED)
     try:
-        if allowed_text is None:
-            if not is_plain_file(runs_signers):
-                raise BadSignature("the run names no allowed signer; name them with --allowed-signers FILE")
-            allowed_text = runs_signers.read_bytes().decode()
-        signer = _verified_signer(run_dir, signature.read_bytes().decode(), allowed_text, identity)
+        if not is_plain_file(run_dir / MANIFEST):
+            raise BadSignature("there is no MANIFEST that it could belong to")
+        manifest, armored = (run_dir / MANIFEST).read_bytes(), signature.read_bytes().decode()
+        if fingerprint is not None:
+            key = sshsig.intact(manifest, armored).fingerprint
+            return _good(key, doubt="" if key == fingerprint else OTHER_SIGNER)
+        if allowed is not None:
+            return _by_readers_list(manifest, armored, allowed, identity)
+        if not is_plain_file(run_dir / ALLOWED_SIGNERS):
+            raise BadSignature("the run names no allowed signer; name them with --allowed-signers FILE")
+        signer = _signer(manifest, armored, (run_dir / ALLOWED_SIGNERS).read_bytes().decode(), identity)
+        return _good(sshsig.parse(armored).fingerprint, signer, doubt=NO_SIGNER)
     except (OSError, UnicodeDecodeError, BadSignature) as error:
-        return _Seal(
-            signed=True, signer=None, line="invalid", findings=(SealFinding("signature", SIGNATURE, str(error)),)
-        )
-    return _Seal(True, signer, f"good, by {signer}; {OWN_KEY}" if readers_signers is None else f"good, by {signer}")
+        return _Seal(signed=True, line="invalid", findings=(SealFinding("signature", SIGNATURE, str(error)),))
 
 
-def _verified_signer(run_dir: Path, armored: str, allowed: str, identity: str | None) -> str:
+def _by_readers_list(manifest: bytes, armored: str, allowed: str, identity: str | None) -> _Seal:
+    """Return the seal of a good signature, whether or not the list has its key. Raises BadSignature."""
+    try:
+        sshsig.signers(manifest, armored, allowed)
+    except BadSignature as refusal:
+        key = sshsig.intact(manifest, armored).fingerprint
+        return _Seal(signed=True, line=str(refusal), key=key, doubt=OTHER_SIGNER)
+    return _good(sshsig.parse(armored).fingerprint, _signer(manifest, armored, allowed, identity))
+
+
+def _good(key: str, signer: str | None = None, *, doubt: str = "") -> _Seal:
+    """Return the seal of a good signature. Its line names the signer only if the reader's own list does."""
+    by_whom = f" of {signer}" if signer and not doubt else ""
+    return _Seal(signed=True, line=f"made with the key {key}{by_whom}", signer=signer, key=key, doubt=doubt)
+
+
+def _signer(manifest: bytes, armored: str, allowed: str, identity: str | None) -> str:
     """Return who has signed the MANIFEST. Raises BadSignature unless that is an allowed signer, and ``identity``."""
-    if not is_plain_file(run_dir / MANIFEST):
-        raise BadSignature("there is no MANIFEST that it could belong to")
-    manifest = (run_dir / MANIFEST).read_bytes()
     if identity is None:
         return sshsig.signers(manifest, armored, allowed)[0]
     sshsig.verify(manifest, armored, allowed, identity)
@@ -267,7 +299,7 @@ def _check_verdict(
 def _check_sources(record: Path) -> tuple[list[str], list[SealFinding]]:
     """Check that the sealed runs and incidents on which an acceptance record rests are unchanged.
 
-    Returns the report's lines, and the findings. A folder that isn't there is no finding: a record may travel alone.
+    Returns the report's lines, and the findings. A folder that isn't there is no sign of a change.
     """
     if not is_plain_file(record / SOURCES):
         return [], []

@@ -9,7 +9,6 @@ of it for readers who get report.html alone.
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import cache
@@ -73,6 +72,10 @@ _MOST_NAMES: Final = 20
 
 _PROBED: Final = (*OUTAGE_MEASURES, "service_downtime")
 """The measures that end when probes get good answers."""
+
+VERIFY = "pveha verify . --fingerprint FINGERPRINT"
+"""The reader gets the fingerprint from the signer, because a forger would put another one into the page."""
+CHECK_SIGNATURE = f"ssh-keygen -Y check-novalidate -n {NAMESPACE} -s MANIFEST.sig < MANIFEST | grep -F FINGERPRINT"
 
 
 def render(run: StoredRun, timelines: Sequence[TestTimeline]) -> str:
@@ -353,16 +356,10 @@ def _drawn(verdict: Verdict) -> str:
 
 
 def verification_commands(signer: str | None, *, stamped: bool = False) -> list[tuple[str, str]]:
-    """Return an auditor's commands, each with its purpose. Only the last one needs pytest-pveha."""
+    """Return an auditor's commands, each with its purpose."""
     commands = []
     if signer is not None:
-        commands.append(
-            (
-                "Who sealed this folder, and that the list of files is theirs:",
-                f"ssh-keygen -Y verify -f allowed_signers -I {shlex.quote(signer)} -n {NAMESPACE} "
-                "-s MANIFEST.sig < MANIFEST",
-            )
-        )
+        commands.append(("That the signer's key has sealed the list of files (prints “Good”):", CHECK_SIGNATURE))
     if stamped:
         commands.append(
             (
@@ -370,13 +367,14 @@ def verification_commands(signer: str | None, *, stamped: bool = False) -> list[
                 f"openssl ts -verify -data MANIFEST -in {TIMESTAMP} -CAfile {AUTHORITY}",
             )
         )
-    return [
-        *commands,
+    commands += [
         ("That every listed file is as sealed:", "sha256sum --strict --quiet -c MANIFEST"),
         (
             "That no other file is there (prints nothing):",
             f"find . ! -type d {' '.join(f'! -path ./{name}' for name in sorted(UNLISTED))} | cut -c3- "
             "| LC_ALL=C sort | diff - <(cut -c67- MANIFEST)",
         ),
-        ("All of it, and that the journal gives this verdict again:", "pveha verify ."),
     ]
+    if signer is not None:
+        commands.append(("With pytest-pveha, all of it, and that the journal gives this verdict again:", VERIFY))
+    return commands

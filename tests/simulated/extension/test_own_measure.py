@@ -10,6 +10,7 @@ import pytest
 
 from tests.simulated.cli.commands.cli_kit import Shell
 from tests.simulated.plugin.plugin_kit import Bench
+from tests.support.signer import vouched_for
 
 MEASURE = """
 from pytest_pveha.judge.measured import Measured
@@ -47,8 +48,9 @@ def test_a_run_is_judged_again_with_the_package_that_it_used(bench: Bench) -> No
     ran, shell = bench.armed("-m", "readiness", **package), Shell(bench.project, bench.env)
     assert ran.test("test_orders")["verdict"] == "accepted", ran.text
 
-    for command in ("verify", "judge", "report"):
-        done = shell.pveha(command, ran.folder, **package)
+    verify = ["verify", vouched_for(ran.folder)]
+    for words in (verify, ["judge"], ["report"]):
+        done = shell.pveha(*words, ran.folder, **package)
         assert (done.code, done.err) == (0, ""), done.out
     again = ran.folder.with_name(f"{ran.folder.name}.report")
     assert json.loads((again / "verdict.json").read_bytes()) == ran.verdict
@@ -56,7 +58,7 @@ def test_a_run_is_judged_again_with_the_package_that_it_used(bench: Bench) -> No
     # the module is there to be imported, but only an entry point may ask for that
     unnamed = install(bench, "0", "raise SystemExit('imported')", entry_point=False)
     for environment in (unnamed, install(bench, "2.0", MEASURE.format(1))):
-        done = shell.pveha("verify", ran.folder, **environment)
+        done = shell.pveha(*verify, ran.folder, **environment)
         assert (done.code, "NOT AS SEALED" in done.out, "acme-orders 1.0" in done.out) == (6, False, True), done.out
     for command, code in (("judge", 6), ("report", 0)):
         done = shell.pveha(command, ran.folder, **unnamed)
@@ -64,7 +66,7 @@ def test_a_run_is_judged_again_with_the_package_that_it_used(bench: Bench) -> No
     assert "acme-orders 1.0" in (again / "report.html").read_text(encoding="utf-8")
 
     changed(ran.folder / "verdict.json")
-    done = shell.pveha("verify", ran.folder, **unnamed)
+    done = shell.pveha(*verify, ran.folder, **unnamed)
     assert (done.code, "NOT AS SEALED" in done.out) == (1, True)
 
 
@@ -75,5 +77,6 @@ def changed(path: Path) -> None:
 @pytest.mark.slow
 def test_a_measure_outside_of_a_package_is_named(bench: Bench) -> None:
     bench.suite(SUITE.replace("from acme_orders import lost_orders", MEASURE.format(0)))
-    done = Shell(bench.project, bench.env).pveha("verify", bench.armed("-m", "readiness").folder)
+    folder = bench.armed("-m", "readiness").folder
+    done = Shell(bench.project, bench.env).pveha("verify", folder, vouched_for(folder))
     assert (done.code, "'test_it'" in done.out) == (6, True), done.out

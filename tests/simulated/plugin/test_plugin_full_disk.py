@@ -8,6 +8,7 @@ import os
 import pytest
 
 from tests.simulated.plugin.plugin_kit import CALM, Bench, Result
+from tests.support.signer import vouched_for
 from tests.support.warm_start import run
 
 FULL = '''
@@ -95,7 +96,7 @@ def test_the_site_is_healed_first_and_the_report_written_later(bench: Bench) -> 
     healed = pveha(bench, "heal", "sim.yml")
     assert "--pveha-continue=" in healed
     assert "healed: 1 run" in healed
-    pveha(bench, "verify", str(journal.parent))
+    pveha(bench, "verify", str(journal.parent), vouched_for(journal.parent))
     assert bench.register == []
     assert "verdict: NOT PROVEN" in pveha(bench, "judge", str(journal.parent))
     assert (journal.parent / "verdict.json").stat().st_size

@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from tests.simulated.plugin.plugin_kit import CALM, SITE, Bench
+from tests.support.signer import vouched_for
 from tests.support.timestamp_authority import Authority, serving
 
 
@@ -35,5 +36,5 @@ def test_a_run_is_timestamped_at_once_or_later(bench: Bench) -> None:
         pveha = [sys.executable, "-m", "pytest_pveha"]
         subprocess.run([*pveha, "timestamp", silent.folder, "--url", url], env=bench.env, check=True)
     for run in (stamped, silent):
-        command = [*pveha, "verify", "--timestamp-ca", authority.root, run.folder]
+        command = [*pveha, "verify", "--timestamp-ca", authority.root, run.folder, vouched_for(run.folder)]
         subprocess.run(command, env=bench.env, check=True)

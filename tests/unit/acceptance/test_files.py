@@ -6,6 +6,7 @@ import hashlib
 import io
 import json
 import re
+import shlex
 import shutil
 import subprocess
 import tarfile
@@ -16,14 +17,17 @@ import pytest
 from pypdf import PdfReader
 
 from pytest_pveha.acceptance.document import HOW_TO_CHECK, document
+from pytest_pveha.acceptance.folder import write_record
 from pytest_pveha.acceptance.pdf import pdf
 from pytest_pveha.cli import parsed
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import EvidenceError, UsageError
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.logbook.evidence import sshsig
+from pytest_pveha.results.history.present_site import PresentSite
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
+from tests.support.signer import vouched_for
 from tests.unit.acceptance.conftest import NOW, POWER, Lab
 from tests.unit.acceptance.test_completeness import turns
 
@@ -120,14 +124,30 @@ def test_a_ticket_keeps_its_backticks(lab: Lab) -> None:
 def test_the_printed_commands_check_it(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     text = "\n".join(page.extract_text() for page in PdfReader(folder / "acceptance.pdf").pages)
     printed = text.partition(HOW_TO_CHECK)[2]
-    commands = re.findall(r"(?:ssh-keygen|sha256sum) .*", printed)
-    done = subprocess.run(["sh", "-c", " && ".join(commands)], cwd=folder, check=True, capture_output=True, text=True)
     (fingerprint,) = re.findall(r"SHA256:\S+", printed)
+    commands = " && ".join(re.findall(r"(?:ssh-keygen|sha256sum) .*", printed))
+    assert subprocess.run(["sh", "-c", commands], cwd=folder, check=False).returncode == 1
+    commands = commands.replace("FINGERPRINT", fingerprint)
+    done = subprocess.run(["sh", "-c", commands], cwd=folder, check=True, capture_output=True, text=True)
     assert all(part in done.stdout for part in (fingerprint, "acceptance.pdf", "-r1/MANIFEST", "-r2/MANIFEST"))
     assert done.stdout.split()[-2] in pages((folder / "acceptance.pdf").read_bytes())[0]
     monkeypatch.chdir(folder)
     (ours,) = re.findall(r"pveha verify .*", printed)
-    assert pveha(*ours.split()[1:]) == 0
+    with pytest.raises(UsageError, match="Ask the signer"):
+        pveha(*ours.split()[1:])
+    assert pveha(*ours.replace("FINGERPRINT", fingerprint).split()[1:]) == 0
+
+
+@pytest.mark.parametrize("has_public_file", [True, False])
+def test_the_command_on_the_screen_verifies_it(lab: Lab, has_public_file: bool) -> None:
+    sshsig.throwaway_key(lab.path.with_name("key"), "ha@example.org")
+    if not has_public_file:
+        lab.path.with_name("key.pub").unlink()
+    lab.blocks["evidence"] = {"signing_key": "key", "signer": "ha@example.org"}
+    lab.run()
+    written = write_record(lab.reports, lab.inventory(), PresentSite())
+    words = shlex.split(written.lines[0].partition("check with: pveha ")[2])
+    assert ("--allowed-signers" in words, pveha(*words)) == (has_public_file, 0)
 
 
 @pytest.mark.parametrize("name", ["acceptance.pdf", "acceptance.json", "../../20260101T080000Z-r1/verdict.json"])
@@ -137,10 +157,11 @@ def test_verify_sees_a_change(lab: Lab, folder: Path, name: str) -> None:
     assert pveha("verify", folder) == 1
 
 
-def test_a_record_travels_alone_and_is_no_run(lab: Lab, folder: Path, tmp_path: Path) -> None:
-    assert pveha("verify", shutil.copytree(folder, tmp_path / "a/b/c")) == 0
+def test_a_record_needs_its_runs_and_is_no_run(lab: Lab, folder: Path, tmp_path: Path) -> None:
+    assert pveha("verify", shutil.copytree(folder, tmp_path / "a/b/c"), vouched_for(folder)) == 6
     assert pveha("timestamp", folder, "--query", tmp_path / "query") == 0
-    assert pveha("verify", lab.incident("1")) == 0
+    incident = lab.incident("1")
+    assert pveha("verify", incident, vouched_for(incident)) == 0
     assert lab.record()["unusable"] == []
 
 

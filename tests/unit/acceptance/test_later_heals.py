@@ -19,6 +19,7 @@ from pytest_pveha.results.history import history
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.run.run_list import ListedRun
 from pytest_pveha.whole_files import rewrite, write_whole
+from tests.support.signer import vouched_for
 from tests.unit.acceptance.conftest import NOW, Lab
 
 
@@ -82,7 +83,7 @@ def test_an_extended_run_counts_as_far_as_it_was_sealed(lab: Lab, capsys: pytest
     before = lab.record(runs=listed)
     extend(folder)
     assert read_as_sealed(folder) == sealed
-    assert main(["verify", str(folder)]) == 0
+    assert main(["verify", str(folder), vouched_for(folder)]) == 0
     assert f"the first {len(sealed)} lines of the journal are as sealed" in " ".join(capsys.readouterr().out.split())
     assert main(["judge", str(folder)]) == 0
     record = lab.record(runs=listed)

@@ -30,6 +30,7 @@ from pytest_pveha.logbook.evidence.verify import VerifyReport, verify_run
 from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.results.history.folder import read_folder
 from pytest_pveha.results.history.present_site import PresentSite
+from tests.support.signer import vouched_for
 from tests.unit.acceptance.conftest import NODES, NOW, POWER, Lab
 from tests.unit.acceptance.test_files import pveha
 
@@ -83,14 +84,15 @@ def verified(folder: Path) -> VerifyReport:
 
 
 def failing(folder: Path) -> list[str]:
-    return [finding.path for finding in verified(folder).findings]
+    return [finding.path for finding in verified(folder).findings if finding.kind != "measure"]
 
 
 def is_confirmed(folder: Path) -> bool:
     """Return whether the whole record was computed again, with the same result."""
     result = recompute(folder)
-    assert result.findings == []
-    return not result.limit
+    assert [finding for finding in result.findings if finding.kind != "measure"] == []
+    limits = ("NOT COMPUTED AGAIN", "doesn't write them alike", "these earlier runs")
+    return not any(limit in line for line in result.lines for limit in limits)
 
 
 def leaves(value: Any, path: tuple[Any, ...] = ()) -> Iterator[tuple[Any, ...]]:
@@ -253,7 +255,7 @@ def test_other_rules_are_no_way_around(lab: Lab, signer: Signer, rules: int | No
     signer.edit(folder / RECORD, lambda content: content.update(verdict="accepted"))
     assert pveha("verify", folder) == 1
     signer.edit(folder / RECORD, lambda content: content.update(build=OTHER_BUILD))
-    assert pveha("verify", folder) in (1, 6)
+    assert pveha("verify", folder, vouched_for(folder)) in (1, 6)
 
 
 def test_a_record_names_the_key_that_signs_it(lab: Lab, signer: Signer) -> None:
@@ -280,13 +282,13 @@ def test_a_further_page_is_no_part_of_a_record(lab: Lab, signer: Signer) -> None
     assert failing(folder) == ["acceptance-final.pdf"]
 
 
-def test_a_missing_run_limits_the_result(lab: Lab, signer: Signer) -> None:
+def test_a_record_without_one_of_its_runs_is_not_verified(lab: Lab, signer: Signer) -> None:
     first = lab.run()
     lab.run()
     folder = signer.write()
     shutil.rmtree(first)
     assert not is_confirmed(folder)
-    assert pveha("verify", folder) == 0
+    assert pveha("verify", folder, vouched_for(folder)) == 6
     signer.edit(folder / INPUTS, lambda data: data["runs"][0].update(folder="never-made"))
     assert failing(folder) == [RECORD, SOURCES]
 
@@ -341,7 +343,7 @@ def test_a_copy_on_another_machine_gives_the_same_and_stays_untouched(
             zone.chdir(copy / "acceptance" / name)
             before = {path: path.stat().st_mtime_ns for path in copy.rglob("*")}
             assert is_confirmed(Path())
-            assert pveha("verify", PDF) == 0
+            assert pveha("verify", PDF, vouched_for(Path())) == 0
             assert {path: path.stat().st_mtime_ns for path in copy.rglob("*")} == before
     finally:
         time.tzset()

@@ -38,8 +38,8 @@ def failing(folder: Path) -> list[str]:
 @pytest.mark.parametrize("is_ours", [True, False])
 def test_a_page_that_was_edited_to_accepted_fails(lab: Lab, is_ours: bool) -> None:
     folder = rejected_run(lab, build() if is_ours else OTHER_BUILD)
-    assert pveha("verify", folder) == 0
-    assert bool(check_pages(folder).limit) is not is_ours
+    assert pveha("verify", folder) == 6  # unchanged, and unsigned
+    assert any("drawn again, and the same" in line for line in check_pages(folder).lines) is is_ours
     for name in ("report.html", "summary.md", "junit.xml", "pytest.html"):
         original = (folder / name).read_text()
         (folder / name).write_text(original.replace("Rejected", "Accepted"))

@@ -59,4 +59,4 @@ def test_a_value_that_cannot_have_a_hash_may_have_any_comment(value: str) -> Non
 
 
 def test_a_word_of_a_fixed_choice_may_have_any_comment() -> None:
-    assert changed("guests:", "production: once #1st\nguests:").production == "once"
+    assert changed("[power]", "\n    - power #1st").model == changed("[power]", "[power]").model

@@ -191,7 +191,7 @@ def new_key(path: Path, passphrase: str = "") -> Path:
 def test_a_heal_seals_the_run_once_and_prints_the_rest(crashed: Crashed) -> None:
     crashed.die()
     assert crashed.heal()[-2:] == ["next: Continue:", "  pveha run lab.yml"]
-    assert (crashed.counts, main(["verify", str(crashed.folder)])) == (True, 0)
+    assert (crashed.counts, main(["verify", str(crashed.folder)])) == (True, 6)  # unchanged, and unsigned
     assert read(crashed.folder / "journal.jsonl")[-1].data["exit_reason"] == "crashed"
     assert json.loads((crashed.folder / "environment.json").read_bytes())["sealed_by"] == "pveha heal"
     assert "it crashed" in (crashed.folder / "report.html").read_text()

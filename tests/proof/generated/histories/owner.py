@@ -33,6 +33,7 @@ from tests.simulated.cli.commands.job_commands import JENKINS
 from tests.support import warm_start
 from tests.support.lasting_site import SITE, LastingSite, wait
 from tests.support.one_run import code_of_its_tests
+from tests.support.signer import vouched_for
 from tests.support.spared_site import WITHOUT_TRIALS
 
 PRESET = re.search(r"--preset (\w+)", JENKINS[0])[1]
@@ -303,7 +304,7 @@ class Owner:
     def _verify_a_record(self, lot: Random) -> None:
         """Compute one of the records again, beside all that came later. Each would cost seconds."""
         record = lot.choice(sorted(self.site.reports.glob("*/acceptance/*/acceptance.json")))
-        ended = self.type("verify", str(record))
+        ended = self.type("verify", str(record), vouched_for(record.parent))
         if ended.returncode != 0 or "NOT CHECKED" in ended.output or "NOT COMPUTED" in ended.output:
             self._note([Violation("false-alarm", f"Nobody has edited {record}, and verify doesn't confirm it.")])
 

@@ -145,4 +145,4 @@ def test_a_run_of_the_embedded_site_is_judged_the_same(shell: Shell) -> None:
     verdict = json.loads(shell.pveha("judge", "--print", "reports/latest").out)
     assert verdict["simulated"] is True
     assert {test["verdict"] for test in verdict["tests"]} == {"accepted", "not applicable"}
-    assert shell.pveha("verify", "reports/latest").lines[-1].startswith("INTACT, NOT SIGNED")
+    assert shell.pveha("verify", "reports/latest").code == 6  # unchanged, and unsigned

@@ -15,6 +15,7 @@ from tests.simulated.cli.commands.test_one_run import lost_masters, small_site
 from tests.support.lasting_site import SITE, LastingSite, lasting_site
 from tests.support.one_run import gaps_of, init
 from tests.support.renewed_site import ACCEPTANCE, add_ha_guest, newest_record, real_outage, update
+from tests.support.signer import vouched_for
 from tests.support.spared_site import crashes, moves
 
 pytestmark = pytest.mark.slow
@@ -88,7 +89,8 @@ def outages(site: LastingSite) -> list[tuple[list[str], list[str]]]:
 
 
 def is_computed_again(site: LastingSite) -> bool:
-    ended = site.type("verify", str(max(site.reports.glob("*/acceptance/2*"))), limit=LIMIT)
+    record = max(site.reports.glob("*/acceptance/2*"))
+    ended = site.type("verify", str(record), vouched_for(record), limit=LIMIT)
     return ended.returncode == 0 and "byte for byte" in ended.output
 
 

@@ -34,7 +34,7 @@ def test_a_sealed_run_is_not_touched(shell: Shell, run_folder: Path) -> None:
     done = shell.pveha("report", run_folder)
     assert done.code == 0, done.err
     assert contents(run_folder) == before
-    assert shell.pveha("verify", run_folder).code == 0
+    assert shell.pveha("verify", run_folder).code == 6  # unchanged, and unsigned
     beside = run_folder.with_name(f"{run_folder.name}.report")
     assert done.lines == [str(beside / name) for name in ("verdict.json", "report.html", "report.css", "summary.md")]
     assert (beside / "verdict.json").read_bytes() == before["verdict.json"]

@@ -42,7 +42,7 @@ def record_of(here):
     """Return the newest record, which must follow from its sealed inputs."""
     newest = max(here.reports.rglob("acceptance.json"), key=lambda path: path.stat().st_mtime)
     again = recompute(newest.parent)
-    assert (again.findings, again.limit) == ([], "")
+    assert (again.findings, [line for line in again.lines if "NOT C" in line]) == ([], [])
     return json.loads(newest.read_text())
 
 

@@ -15,6 +15,7 @@ from pytest_pveha.logbook.evidence.seal import seal
 from pytest_pveha.logbook.journal import read
 from tests.simulated.cli.commands.cli_kit import Done, Shell
 from tests.support.closed_ports import closed_port
+from tests.support.signer import vouched_for
 from tests.support.timestamp_authority import DAY, Authority, serving
 
 
@@ -47,11 +48,12 @@ def test_a_timestamp_is_added_and_verified(shell: Shell, sealed: Path, authority
     assert done.out.startswith("timestamped: 2")
     assert done.out.endswith("UTC, confirmed by /CN=Clock of the tests\n")
     assert files(sealed) - before == {"MANIFEST.tsr", "timestamp_ca.pem"}
-    verified = shell.pveha("verify", sealed, "--timestamp-ca", authority.root)
+    verified = shell.pveha("verify", sealed, vouched_for(sealed), "--timestamp-ca", authority.root)
     assert verified.code == 0, verified.out
     (line,) = verified.starting("timestamp")
     assert "MANIFEST existed at 2" in line
     assert "came with the run" in shell.pveha("verify", sealed).starting("timestamp")[0]
+    assert shell.pveha("verify", sealed, vouched_for(sealed), "--timestamp-ca", sealed / "timestamp_ca.pem").code == 6
     command = ["openssl", "ts", "-verify", "-data", "MANIFEST", "-in", "MANIFEST.tsr", "-CAfile", authority.root]
     subprocess.run(command, cwd=sealed, check=True, capture_output=True)
     again = shell.pveha("timestamp", sealed, "--url", url)
@@ -70,7 +72,7 @@ def test_without_internet_it_takes_two_steps(shell: Shell, sealed: Path, authori
     shell.pveha("timestamp", sealed, "--query", query)
     done = shell.pveha("timestamp", sealed, "--reply", reply, "--ca", authority.root)
     assert done.code == 0, done.err
-    assert shell.pveha("verify", sealed, "--timestamp-ca", authority.root).code == 0
+    assert shell.pveha("verify", sealed, vouched_for(sealed), "--timestamp-ca", authority.root).code == 0
 
 
 @pytest.mark.slow
@@ -85,7 +87,7 @@ def test_a_timestamp_outlives_its_authoritys_certificate(shell: Shell, sealed: P
     plain = ["openssl", "ts", "-verify", "-data", sealed / "MANIFEST", "-in", reply, "-CAfile", authority.root]
     assert b"expired" in subprocess.run(plain, capture_output=True, check=False).stderr
     assert shell.pveha("timestamp", sealed, "--reply", reply, "--ca", authority.root).code == 0
-    assert shell.pveha("verify", sealed, "--timestamp-ca", authority.root).code == 0
+    assert shell.pveha("verify", sealed, vouched_for(sealed), "--timestamp-ca", authority.root).code == 0
 
 
 def refused(done: Done, folder: Path, code: int, why: str) -> None:

@@ -9,6 +9,7 @@ import pytest
 from pytest_pveha.judge.verdict import dump, judge
 from pytest_pveha.logbook.evidence.seal import seal
 from pytest_pveha.logbook.evidence.sshsig import allowed_signers, throwaway_key
+from pytest_pveha.logbook.evidence.verify import NO_SIGNER, UNSIGNED
 from pytest_pveha.logbook.journal import read
 from tests.simulated.cli.commands.cli_kit import Shell
 
@@ -38,24 +39,11 @@ def signers(tmp_path: Path, key: Path) -> Path:
     return path
 
 
-def test_unsigned_is_intact_and_says_so(shell: Shell, judged: Path) -> None:
-    """Exit code 0, unless a signature was asked for."""
-    seal(judged, None, None)
+@pytest.mark.parametrize("is_signed", [False, True])
+def test_without_a_known_signer_it_cannot_tell(shell: Shell, judged: Path, key: Path, is_signed: bool) -> None:
+    seal(judged, key if is_signed else None, SIGNER)
     done = shell.pveha("verify", judged)
-    assert done.lines[-1].startswith("INTACT, NOT SIGNED: ")
-    assert done.code == 0
-    demanded = shell.pveha("verify", "--signed", judged)
-    assert demanded.lines[-1].startswith("INTACT, NOT SIGNED: ")
-    assert demanded.code == 1
-    assert demanded.err == "pveha: --signed: this run is not signed\n"
-
-
-def test_signed_by_whoever_is_intact(shell: Shell, judged: Path, key: Path) -> None:
-    """The key that lies with the run proves integrity, and satisfies --signed."""
-    seal(judged, key, SIGNER)
-    done = shell.pveha("verify", "--signed", judged)
-    assert done.lines[-1].startswith("INTACT: ")
-    assert done.code == 0
+    assert (done.code, done.lines[-1]) == (6, f"CAN'T TELL: {NO_SIGNER if is_signed else UNSIGNED}")
 
 
 @pytest.mark.slow

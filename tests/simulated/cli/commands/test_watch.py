@@ -216,7 +216,7 @@ def test_a_rolling_reboot_is_measured_sealed_and_counted(here: Place) -> None:
     assert sum(claim["measure"] == "write_stall" for claim in claims) == 3
     assert found["left"]["differences"] == [f"Proxmox VE: 9.1.9 → {NEW}"]
     assert found["coverage"]["proven"] == 3 < 20 < found["coverage"]["of"]
-    assert pveha(here, "verify", first, "--allowed-signers", first / "allowed_signers").returncode == 0
+    assert pveha(here, "verify", first, "--allowed-signers", f"{key}.pub").returncode == 0
     assert pveha(here, "judge", first).returncode == 0
 
     slower = here.inventory({"objectives": OBJECTIVES}, boot_seconds=120, defects=[planted(here.folder, "one_reboot")])

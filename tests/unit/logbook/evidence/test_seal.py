@@ -14,7 +14,7 @@ from pytest_pveha.errors import EvidenceError
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.logbook.evidence.manifest import check_manifest, write_manifest
 from pytest_pveha.logbook.evidence.seal import seal
-from pytest_pveha.logbook.evidence.verify import OWN_KEY, VerifyReport, verify_run
+from pytest_pveha.logbook.evidence.verify import VerifyReport, verify_run
 from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.results.report.html import verification_commands
 
@@ -77,14 +77,31 @@ def test_a_sealed_run_verifies(run: Path, tmp_path: Path) -> None:
     """An untouched run verifies; only allowed signers from elsewhere make it say who sealed it."""
     own = verified(run)
     assert (own.ok, own.signed, own.signer, own.simulated) == (True, True, WHO, False)
-    assert any(OWN_KEY in line for line in own.lines)
-    assert own.lines[-1].startswith("INTACT: ")
+    assert (own.is_verified, own.cant_tell) == (False, True)
     allowed = tmp_path / "from-the-safe"
     shutil.copy(run / "allowed_signers", allowed)
     known = verified(run, allowed)
-    assert known.ok
+    assert known.is_verified
     assert known.lines[-1] == f"VERIFIED: sealed by {WHO}"
-    assert not any(OWN_KEY in line for line in known.lines)
+    fingerprint = sshsig.parse((run / "MANIFEST.sig").read_text()).fingerprint
+    assert fingerprint in "".join(own.lines)
+    assert fingerprint in "".join(known.lines)
+
+
+def test_a_fingerprint_confirms_only_its_key(run: Path, key: Path) -> None:
+    fingerprint = sshsig.Signature(sshsig.public_key(key), sshsig.NAMESPACE).fingerprint
+    assert verify_run(run, fingerprint=fingerprint, rejudge=rejudge).is_verified
+    assert verify_run(run, fingerprint=f"SHA256:{'A' * 43}", rejudge=rejudge).cant_tell
+    (run / "report.html").write_text("edited")
+    write_manifest(run)
+    assert [finding.kind for finding in verify_run(run, fingerprint=fingerprint, rejudge=rejudge).findings] == [
+        "signature"
+    ]
+
+
+def test_a_list_of_signers_that_came_with_the_run_confirms_nobody(run: Path, tmp_path: Path) -> None:
+    assert verified(run, run / "allowed_signers").cant_tell
+    assert verified(run, Path(shutil.copy(run / "allowed_signers", tmp_path))).is_verified
 
 
 def test_the_manifest_lists_every_file_in_order(run: Path) -> None:
@@ -138,9 +155,8 @@ def test_sealing_again_with_another_key_is_seen_by_who_knows_the_signer(run: Pat
     seal(run, tmp_path / "forger", WHO)
     assert verified(run).ok
     report = verified(run, allowed)
-    assert not report.ok
-    assert report.findings[0].kind == "signature"
-    assert report.lines[-1].startswith("NOT VERIFIED")
+    assert (report.is_verified, report.signer) == (False, None)
+    assert report.lines[-1].startswith("CAN'T TELL")
 
 
 def test_another_signer_than_expected_is_found(run: Path) -> None:
@@ -157,15 +173,15 @@ def test_a_removed_part_of_the_seal_is_found(run: Path, gone: str) -> None:
 
 
 def test_an_unsigned_run_says_so(tmp_path: Path, key: Path) -> None:
-    """Without a key the run is intact at best, and fails as soon as a signer is expected."""
+    """Without a key the run is never verified."""
     run = make_run(tmp_path / "run")
     assert seal(run, None, None) is None
     report = verified(run)
     assert (report.ok, report.signed, report.signer) == (True, False, None)
-    assert report.lines[-1].startswith("INTACT, NOT SIGNED")
+    assert report.cant_tell
     allowed = tmp_path / "allowed"
     allowed.write_text(Path(f"{key}.pub").read_text())
-    assert not verified(run, allowed).ok
+    assert verified(run, allowed).cant_tell
 
 
 def test_a_simulated_run_says_so_in_its_seal(tmp_path: Path, key: Path) -> None:
@@ -287,7 +303,7 @@ def test_a_pub_file_is_a_trusted_signer(run: Path, key: Path, tmp_path: Path) ->
     assert verified(run, public).ok
     assert verified(run, public, WHO).signer == WHO
     sshsig.throwaway_key(tmp_path / "other", WHO)
-    assert [finding.kind for finding in verified(run, tmp_path / "other.pub", WHO).findings] == ["signature"]
+    assert verified(run, tmp_path / "other.pub", WHO).cant_tell
     public.write_bytes((tmp_path / "other.pub").read_bytes() + public.read_bytes().replace(b"\n", b"\r\n"))
     assert verified(run, public).signer == "test"
     with pytest.raises(EvidenceError):

@@ -213,13 +213,13 @@ def test_an_empty_run_says_that_nothing_was_proven() -> None:
 
 
 def test_the_commands_are_those_an_auditor_can_paste() -> None:
-    """The page shows the ssh-keygen and sha256sum commands with the signer's identity, quoted for a shell."""
+    """No command trusts a key that came with the run."""
     verdict, timelines, environment = samples.run()
     environment["signer"] = "it's me"
     text = Page(report_html(verdict, timelines, environment)).words()
-    assert "-I 'it'\"'\"'s me' -n pveha-evidence -s MANIFEST.sig < MANIFEST" in text
+    assert "-n pveha-evidence -s MANIFEST.sig < MANIFEST | grep -F FINGERPRINT" in text
     assert "sha256sum --strict --quiet -c MANIFEST" in text
-    assert "pveha verify ." in text
+    assert "pveha verify . --fingerprint FINGERPRINT" in text
     assert "openssl" not in text
     stamped = report_html(verdict, timelines, {**environment, "timestamp_authority": "http://tsa.example.org"})
     assert "openssl ts -verify -data MANIFEST -in MANIFEST.tsr -CAfile timestamp_ca.pem" in stamped
