@@ -202,13 +202,13 @@ def _retry_steps(status: AdvisedStatus, commands: NextCommands) -> Iterator[Next
     if after_evacuation:
         yield _once_emptied([*after_evacuation, *restored], commands)
     elif restored:
-        yield _after_repairs(site, _as_job(_restores(by_guest)), restored, commands)
+        yield _after_repairs(site, _as_job(_restores(site, by_guest)), restored, commands)
     for proving_run, requirements in list(requirements_by_run.items())[:_MOST_NAMED]:
         if proving_run.shutdowns:
             yield _with_wider_consent(proving_run.node, requirements, commands)
             continue
         if proving_run.restore:
-            run = _restores({proving_run.restore: requirements})
+            run = _restores(site, {proving_run.restore: requirements})
         else:
             run = _run(site, proving_run, requirements, times=1)
         yield _after_repairs(site, run, requirements, commands)
@@ -281,7 +281,7 @@ def _separate_runs(site: Evidence, due: Sequence[AdvisedRequirement]) -> Iterato
     for proving_run, requirements in by_run.items():
         yield _run(site, proving_run, requirements, quick_runs if proving_run == QUICK_RUN else 1)
     if restores_by_guest:
-        yield _restores(restores_by_guest)
+        yield _restores(site, restores_by_guest)
 
 
 def _by_proving_run(due: Sequence[AdvisedRequirement]) -> dict[ProvingRun, list[AdvisedRequirement]]:
@@ -409,7 +409,7 @@ def _families_of_preset(site: Evidence, proving_run: ProvingRun) -> list[str]:
     return families
 
 
-def _restores(by_guest: Mapping[str, Sequence[AdvisedRequirement]]) -> _AdvisedRun:
+def _restores(site: Evidence, by_guest: Mapping[str, Sequence[AdvisedRequirement]]) -> _AdvisedRun:
     """Return one command that restores these guests. For many, it selects every guest's restore."""
     selection, requirements = "test_restored_beside", list(chain(*by_guest.values()))
     if len(by_guest) <= _MOST_NAMED:
@@ -418,6 +418,9 @@ def _restores(by_guest: Mapping[str, Sequence[AdvisedRequirement]]) -> _AdvisedR
     if any(needed.state is State.FAILED and not needed.remedy for needed in requirements):
         text = f"Correct the cause of the rejection. {text}"
     purpose = purposes.QUICK if len(by_guest) == 1 else purposes.NIGHT
+    consent = site.inventory.model.consent
+    if consent is not None and consent.purpose in purposes.OF_ACCEPTANCES:  # that preset has every restore
+        purpose = purposes.ACCEPTANCE
     return _AdvisedRun(text, ["-k", selection, RESTORE_ALL], purpose, list(by_guest), ["restore"])
 
 

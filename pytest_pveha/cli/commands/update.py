@@ -32,7 +32,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
             "node, proves it with test guests, and brings production back. It stops at the first failure, and never "
             "interrupts COMMAND. If the cluster has an acceptance record, the update renews it, as far as the consent "
             "allows. Exit code 0: the nodes of this run are proven; 1: a test has failed, and production stays away "
-            "from its node; 4: wrong inventory or option; 6: not proven; 7: a node or a guest is still down."
+            "from its node; 4: wrong inventory or option; 6: not proven, the window has ended before "
+            "the last node, or the renewed record is incomplete; 7: a node or a guest is still down."
         ),
     )
     parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the cluster's inventory")

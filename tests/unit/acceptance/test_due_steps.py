@@ -7,6 +7,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from pytest_pveha.acceptance import next_runs
 from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.repetition import DueRun, due_run, due_steps
 from pytest_pveha.hooks import session
@@ -189,3 +190,13 @@ def test_a_stopped_run_has_tried_only_the_tests_that_began(lab: Lab, fault: str 
     for _ in range(2):
         lab.run(test=fault or KILLED, judged=stopped | {"verdict": "not proven"}, selected=selected)
     assert bool(due_run(lab.status(), [POWER], []).given_up) == is_given_up
+
+
+@pytest.mark.parametrize(("purpose", "first_command"), [("acceptance", "run"), ("quick", "plan")])
+def test_the_consent_for_an_acceptance_allows_several_restores(lab: Lab, purpose: str, first_command: str) -> None:
+    lab.blocks |= {"consent": CONSENT | {"purpose": purpose}, "backup": BACKUP}
+    turns(lab, **answers(db=UNTIMED, web=UNTIMED))
+    status = lab.status()
+    run = next_runs._restores(status.evidence, {guest.id: [guest] for guest in status.due})
+    step = next_runs._with_consent(status.evidence, run, next_runs.NextCommands(lab.inventory(), lab.reports, None))
+    assert (run.targets, step.commands[0].split()[1]) == (["vm:101", "vm:102"], first_command)
