@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass
@@ -14,7 +15,7 @@ from pytest_pveha.acceptance.rows import GuestRestart, Incident
 from pytest_pveha.acceptance.sealed_runs import MissingRun, SourceRun
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.logbook.evidence.manifest import INCIDENT, INCIDENTS, check_sealed_files
+from pytest_pveha.logbook.evidence.manifest import INCIDENT, INCIDENTS, MANIFEST, check_sealed_files
 from pytest_pveha.logbook.evidence.verify import verify_run
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.whole_files import write_whole
@@ -38,7 +39,8 @@ def read_incidents(
 
 
 def analyses_in(site_folder: Path) -> list[Path]:
-    return list((site_folder / INCIDENTS).glob("[!.]*/"))
+    """Return the folders of the site's analyses. A writer that was killed before the seal wrote none."""
+    return [folder for folder in (site_folder / INCIDENTS).glob("[!.]*/") if os.path.lexists(folder / MANIFEST)]
 
 
 def read_analyses(

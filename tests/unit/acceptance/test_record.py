@@ -256,6 +256,13 @@ def test_each_incident_is_listed_once(lab: Lab) -> None:
     assert [row["name"] for row in record["unusable"]] == ["incidents/3"]
 
 
+def test_an_analysis_that_was_never_sealed_is_no_damaged_evidence(lab: Lab) -> None:
+    lab.run()
+    (lab.incident("1", "2026-01-09T10:00:00Z") / "MANIFEST").unlink()
+    record = lab.record()
+    assert (record["incidents"], record["unusable"]) == ([], [])
+
+
 def test_a_classic_test_without_a_result_says_what_stopped_it() -> None:
     path = "nodes/test_failback.py::test_failback"
     never = {f"suites/{path}[crm-master]": "preset quick", f"suites/{path}[other-1]": "a trial failed"}
