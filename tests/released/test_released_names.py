@@ -11,6 +11,7 @@ from releases import of
 import pytest_pveha
 
 GIVEN_UP: dict[str, str] = {
+    "commands/verify/--signed is gone": "no page showed it, and only a signed folder is verified now",
     "foresight": "a module of the package, which architecture.md named",
     "hooks": "a module of the package, which architecture.md named",
     "verdict/tests[].repaired/required was True and is False": "every verdict still has it, but those of 24db915 don't",
