@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from pytest_pveha.judge import recorded
+from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.logbook.kinds import RunOpen, Trial
 from pytest_pveha.terms.finding import Finding, define, some
 from pytest_pveha.terms.production import CABLE_TRIALS, GUEST_TRIALS, NETWORK_TRIALS
@@ -39,6 +41,7 @@ _FAILED: Final = {
 }
 BROKE_OFF: Final = "all that was planned"
 """The subject of the result with which an error has ended a trial."""
+_OF_ALL_NODES: Final = re.compile(r"\[all(-\d+)?\]$")
 NOT_SHOWN: Final = define(
     "trial-not-shown",
     "the {what} trial doesn't cover {tried} on {subject}",
@@ -50,6 +53,26 @@ NOT_SHOWN: Final = define(
 def findings(results: Iterable[Trial]) -> list[Finding]:
     """Return a finding for each result that didn't pass. What we couldn't try is no fault of the site, and warns."""
     return [_finding(result) for result in results if result.outcome != Trial.PASSED]
+
+
+def is_made_up_for(result: Trial, later_steps: Sequence[TestFacts]) -> bool:
+    """Return whether a later attempt has told what this result couldn't. A failure is never made up for."""
+    if result.outcome != Trial.UNKNOWN:
+        return False
+    for step in later_steps:
+        again = [later for later in step.trials if later.what == result.what and not step.stood_still]
+        if result.subject != BROKE_OFF:
+            if any(_place(later) == _place(result) and later.outcome != Trial.UNKNOWN for later in again):
+                return True
+        elif again and all(later.subject != BROKE_OFF for later in again):
+            is_for_all_nodes = _OF_ALL_NODES.search(step.id) is not None
+            if is_for_all_nodes or result.node in [later.node for later in again]:
+                return True
+    return False
+
+
+def _place(result: Trial) -> tuple[str, ...]:
+    return result.subject, result.node, result.peer, result.member
 
 
 def ungranted(opened: RunOpen) -> list[tuple[str, Finding]]:

@@ -338,8 +338,15 @@ def _judge_tests(facts: RunFacts, gate: JudgedTest | None, levels: Levels) -> li
     results = []
     if gate is not None:
         results.append(gate)
-    for test in facts.tests.values():
-        results.append(judged(test, rules_version, levels, test_guests))
+    tests = list(facts.tests.values())
+    for number, test in enumerate(tests, start=1):
+        lasting = [result for result in test.trials if not trials.is_made_up_for(result, tests[number:])]
+        if len(lasting) == len(test.trials):
+            results.append(judged(test, rules_version, levels, test_guests))
+            continue
+        verdict = judged(replace(test, trials=lasting), rules_version, levels, test_guests)
+        is_all_made_up_for = not lasting and not verdict.findings
+        results.append(replace(verdict, reason="it was repeated later in this run") if is_all_made_up_for else verdict)
     end = judge_end(facts, results, levels)
     if end is not None:
         results.append(end)

@@ -32,6 +32,8 @@ AROUND, PER_GUEST = 45.0, 10.0
 
 _WITH_SNAPSHOTS: Final = ("rbd", "zfspool", "lvmthin")
 """On other storages, vzdump copies a running container with rsync. That needs settings which only its job may have."""
+_NOT_REACHED: Final = ("could not activate storage '{}'", "error fetching datastores")
+"""Errors of a storage that is away (pve-manager 9.2, VZDump.pm; pve-storage 9.1.7, PBSPlugin.pm, activate_storage)."""
 
 
 class _Backup(NamedTuple):
@@ -88,8 +90,7 @@ class BackupTrial(PlannedTrial):
         survey = trial_run.survey
         candidates = [name for name in survey.nodes if node in (None, name) and self.storage in survey.active(name)]
         if not candidates:
-            yield Trial(self.name, self.storage, node or "", Trial.UNKNOWN, (), "that storage isn't active")
-            return
+            raise SiteError(f"storage {self.storage} isn't active")
         node = max(candidates, key=lambda name: (survey.versions[name], len(self._originals_on(name))))
         old_backups = self._listed(trial_run, node)
         backed_up_vmids = {str(volume.owner) for volume in old_backups}
@@ -103,10 +104,24 @@ class BackupTrial(PlannedTrial):
             for tested, result in self._try(trial_run, group, old_backups):
                 features = group[tested].backup_features
                 guests = [original.sid for original in production if original.kind.backup_features <= features]
-                yield Trial(self.name, str(group[tested]), node, result.outcome, guests, result.detail)
+                outcome, detail = self._unless_storage_is_away(trial_run, node, result)
+                yield Trial(self.name, str(group[tested]), node, outcome, guests, detail)
             if kinds:
                 trial_run.clear()
                 old_backups = self._listed(trial_run, node)
+
+    def _unless_storage_is_away(self, trial_run: TrialRun, node: str, result: StepResult) -> StepResult:
+        """Return "unknown" for a failure during an outage of the storage. That says nothing about the node."""
+        if result.outcome != Trial.FAILED:
+            return result
+        unknown = StepResult(Trial.UNKNOWN, f"storage {self.storage} didn't respond: {result.detail}")
+        if any(error.format(self.storage) in result.detail for error in _NOT_REACHED):  # it may be back by now
+            return unknown
+        try:
+            self._listed(trial_run, node)
+        except SiteError:
+            return unknown
+        return result
 
     def _originals_on(self, node: str) -> list[ProductionGuest]:
         return [original for original in self.originals if node in original.nodes]

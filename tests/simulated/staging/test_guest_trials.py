@@ -416,6 +416,21 @@ def test_backup_takes_tpm_iothread_and_a_container():
     assert (running, "tpmstate0" in config, "iothread=1" in config["scsi0"]) == (True, True, True)
 
 
+@pytest.mark.parametrize("seconds", [1, 90])
+def test_a_backup_server_that_is_away_fails_no_trial(monkeypatch, seconds):
+    tried, usual = Tried({}), BackupTrial._back_up
+
+    def back_up(*arguments):
+        tried.sim.world.pbs.go()
+        result = usual(*arguments)
+        tried.sim.world.pbs.up = seconds == 1
+        tried.sim.after(seconds, lambda: setattr(tried.sim.world.pbs, "up", True))
+        return result
+
+    monkeypatch.setattr(BackupTrial, "_back_up", back_up)
+    assert [result.outcome for result in tried.prove(BackupTrial)] == ["unknown"]
+
+
 def test_the_content_of_a_test_guest_lies_where_vzdump_saves_it():
     assert not CONTENT_FILE.startswith(("/tmp/", "/var/tmp/", "/var/run/"))  # vzdump(1), --stdexcludes
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_pveha.judge.trials import BROKE_OFF
 from pytest_pveha.judge.verdict import EMPTY, judge
 from pytest_pveha.logbook.kinds import TestClose, TestOpen, Trial
 from pytest_pveha.terms import left_out
@@ -41,3 +42,24 @@ def test_trial_without_consent_is_named():
     row = left_out.row(STEP, "", left_out.NOT_GRANTED(kind="guest-trials"))
     codes = {part.id: part.code for part in judge(chained([run_open(not_asked=[row])])).not_proven}
     assert codes[STEP] == left_out.NOT_GRANTED.name
+
+
+def attempt(step, subject, outcome, node="pve1"):
+    lines = [TestOpen(step, "", {}, 1.0, trial=True), Trial("backup", subject, node, outcome, [], "")]
+    return [Entry(line.KIND, line.to_json(), step) for line in (*lines, TestClose("passed", None, ""))]
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "codes"),
+    [
+        (("VM", "unknown"), ("backup_trial[all-2]", "VM", "passed"), []),
+        ((BROKE_OFF, "unknown", ""), ("backup_trial[all-2]", "VM", "passed"), []),
+        ((BROKE_OFF, "unknown", ""), ("backup_trial[pve1]", "VM", "passed"), ["trial-not-shown"]),
+        (("VM", "unknown"), ("backup_trial[all-2]", "container", "passed"), ["trial-not-shown"]),
+        (("VM", "unknown"), ("backup_trial[all-2]", "VM", "unknown"), ["trial-not-shown"]),
+        (("VM", "failed"), ("backup_trial[all-2]", "VM", "passed"), ["backup-trial-failed"]),
+    ],
+)
+def test_a_later_pass_ends_a_doubt_but_no_failure(first, second, codes):
+    lines = [run_open(selected=[]), *attempt("backup_trial[all]", *first), *attempt(*second)]
+    assert [finding.code for finding in judge(chained(lines)).tests[0].findings] == codes
