@@ -194,6 +194,11 @@ COPY_ENDED: Final = _reason(
     "the restored copy of {subject} didn't get {settings} and doesn't run, which says nothing about the backup",
     "Only root may restore a container's `lxc.` lines. Restore it by hand with `pct restore`, with its links down",
 )
+RESTORE_SHOOK_RING: Final = _reason(
+    "restore-shook-corosync",
+    "we ended all restores, because corosync was disturbed during one, which can get a node fenced",
+    "Keep backups and storage off corosync's network, or give restores a `bwlimit` in datacenter.cfg",
+)
 
 # --- test guests
 

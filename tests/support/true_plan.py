@@ -10,10 +10,11 @@ from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.kinds import Foreseen, PlanLine
 from pytest_pveha.run.selection.targets import ROLE
 
-UNFORESEEABLE = {"no-consent", "site-busy", "not-healed-yet"} | {
+UNFORESEEABLE = {"no-consent", "site-busy", "not-healed-yet", "restore-shook-corosync"} | {
     code for code, cause in CAUSES.items() if cause in (ObjectionKind.PASSING, ObjectionKind.RUN)
 }
-"""Refusals for the time, for other people's work, and for the consent, which a plan tells apart from its decisions."""
+"""Refusals for the time, for other people's work, for what a restore did to corosync, and for the consent.
+A plan tells the last apart from its decisions."""
 
 
 def recorded(journal: Sequence[Line]) -> list[Foreseen]:

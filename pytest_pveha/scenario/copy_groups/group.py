@@ -25,7 +25,7 @@ from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.finding import carried_by
-from pytest_pveha.terms.refusals import NO_FREE_ID
+from pytest_pveha.terms.refusals import NO_FREE_ID, RESTORE_SHOOK_RING
 
 _SHORTEST_HOLD: Final = 60.0
 _NO_ROOM: Final = NO_ROOM_FOR_A_COPY | {NO_FREE_ID.name}
@@ -131,6 +131,8 @@ class _Group:
         """Restore the guest as a member. If it doesn't fit beside the others, it stays for a later group."""
         others, site = list(self._copies()), self._observer.site
         self._members[member.sid] = member
+        if self._speed.shook_ring is not None:
+            raise self._speed.shook_ring
         try:
             choice = replace(chosen(self._observer, member.guest, node), is_shared=is_shared)
             if not (others or member.is_needed):
@@ -148,6 +150,8 @@ class _Group:
                 return
         except PreflightRefused as refused:
             reasons = {why.code for why in carried_by(refused)}
+            if RESTORE_SHOOK_RING.name in reasons:
+                self._speed.shook_ring = refused
             if not (others and reasons and reasons <= _NO_ROOM):
                 raise
         if not member.is_needed:

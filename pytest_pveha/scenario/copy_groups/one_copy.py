@@ -20,9 +20,13 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.side_by_side import Steps
 from pytest_pveha.readiness.booted_copies import with_lasting_offer
 from pytest_pveha.scenario.scenario import Scenario
+from pytest_pveha.staging.moves.ring_watch import unsteadiness
+from pytest_pveha.terms.refusals import RESTORE_SHOOK_RING, refusal
 
 _GUARDS: Final = 30.0
 """Seconds between two calls of the guard during a wait."""
+_READS_RING: Final = 15.0
+"""Seconds between two looks at corosync during a restore. A node without quorum is reset after about a minute."""
 
 Waiting = Callable[[Condition], Steps[Met]]
 
@@ -56,7 +60,7 @@ class OneCopy:
 
     def end_restore(self, waiting: Waiting) -> Steps[None]:
         """Wait until the copy is restored, and isolate it."""
-        yield from waiting(copies.restored(self.copy))
+        yield from waiting(self._sparing_corosync(copies.restored(self.copy)))
         yield from waiting(copies.unlocked(self.copy))
         self._guard()
         self._copy = with_lasting_offer(self._observer, self.copy)
@@ -78,6 +82,29 @@ class OneCopy:
     def wait_for(self, condition: Condition) -> Steps[Met]:
         """Wait for the condition, and record nothing."""
         return (yield self._guarded(condition))
+
+    def _sparing_corosync(self, restored: Condition) -> Condition:
+        """Return the condition, which raises PreflightRefused once the running restore has disturbed corosync.
+
+        The restore gets no rate limit of ours, because its time must be that of a real one.
+        """
+        began, due = self._clock.now().mono, self._clock.deadline(_READS_RING)
+
+        def ask(observer: Observer) -> Answer:
+            nonlocal due
+            answer = restored.ask(observer)
+            if answer.verdict == "yes" or not due.expired():
+                return answer
+            due = self._clock.deadline(_READS_RING)
+            if line := unsteadiness(observer, self.copy.node, began):
+                raise refusal(
+                    RESTORE_SHOOK_RING,
+                    f"the restore of {self.sid} was stopped, because corosync on {self.copy.node} was disturbed",
+                    details=line,
+                )
+            return answer
+
+        return replace(restored, ask=ask)
 
     def _guarded(self, condition: Condition) -> Condition:
         due = self._clock.deadline(_GUARDS)

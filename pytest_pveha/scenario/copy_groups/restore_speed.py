@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from pytest_pveha.errors import PreflightRefused
+
 AT_ONCE: Final = 4
 
 
@@ -14,6 +16,8 @@ class RestoreSpeed:
 
     size: int = 0
     seconds: float = 0.0
+    shook_ring: PreflightRefused | None = None
+    """What ended a restore, alone or not, that disturbed corosync. No further one may begin."""
 
     def is_needed(self, restore_rto: float | None) -> bool:
         """Return whether a restore must run alone before any may run side by side."""

@@ -83,6 +83,13 @@ def await_calm(observer: Observer) -> str:
     return ""
 
 
+def unsteadiness(observer: Observer, node: str, since: int) -> str:
+    """Return the first line since then (mono ns) in which the node's corosync was unsteady; empty if we saw none."""
+    read = partial(_complaints, observer.site.nodes[node], observer, since, _ALL_BUT_LINKS)
+    lines = with_second_try(read, observer.tolerate, f"we would miss it if corosync were disturbed on {node}")
+    return quoted(lines[0]) if lines else ""
+
+
 def _complaints(node: Node, observer: Observer, since: int, kinds: Sequence[Headline]) -> list[JournalLine]:
     """Return the node's first line of each of these kinds since then (mono ns). Raises SiteError."""
     clock = observer.site.clock

@@ -565,6 +565,8 @@ ELSEWHERE = {
     "permission.py:_refuse": f"{ARMING}::test_each_refusal_of_the_consent",
     "permission.py:_refuse_unsaid": f"{ARMING}::test_each_refusal_of_the_consent",
     "fault.py:planned": "tests/unit/faults/test_faults.py::test_a_fault_that_nobody_would_find_is_not_made",
+    "one_copy.py: was stopped, because corosync on ": "tests/simulated/suites/test_restores_and_corosync.py"
+    "::test_a_restore_that_disturbs_corosync_is_the_last",
     "backup_jobs.py:_refuse": "tests/unit/run/test_backup_jobs.py::test_a_test_that_no_longer_fits_is_refused",
     "permission.py:refuse_late": "tests/unit/run/test_permission.py::test_a_test_must_end_within_the_consents_window",
     "renewals.py:require_lasting_token": "tests/unit/observe/test_renewals.py::test_the_token_must_outlast_the_window",
