@@ -13,6 +13,7 @@ from typing import Final
 from pytest_pveha.acceptance.model import Requirement
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import Lack
+from pytest_pveha.acceptance.proving.unfit_backups import PREFIX
 from pytest_pveha.acceptance.rows import AcceptedGap, EarlierRecord
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
@@ -35,7 +36,7 @@ def given_today(site: Evidence, chosen: Sequence[Requirement]) -> Iterator[Accep
     """Yield an exception for each of these requirements that no run can prove."""
     for requirement in chosen:
         if reason := _acceptable_reason(requirement):
-            identity = _present_identity(site, requirement.id)
+            identity = _present_identity(site, requirement.id.removeprefix(PREFIX))
             yield AcceptedGap(requirement.kind, requirement.id, requirement.name, identity, reason, str(site.today))
 
 
@@ -47,9 +48,10 @@ def carried_over(site: Evidence, earlier: EarlierRecord, requirements: Sequence[
         requirement = unproven.get(old.id)
         if requirement is None or site.today > old.last_day:
             continue
-        then, now = old.identity or _last_identity(earlier_runs, old.id), _present_identity(site, old.id)
+        sid = old.id.removeprefix(PREFIX)
+        then, now = old.identity or _last_identity(earlier_runs, sid), _present_identity(site, sid)
         is_same_guest = then == now if then and now else old.name == requirement.name
-        if old.kind is not Kind.GUEST or is_same_guest:
+        if old.kind not in (Kind.GUEST, Kind.RESTORE) or is_same_guest:
             yield replace(old, name=requirement.name, identity=then or now)
 
 

@@ -93,7 +93,14 @@ def _is_ready_for_a_run(requirement: Requirement) -> bool:
     return requirement.is_due and not requirement.has_gap(gaps.MISSES_NEW_RTO)
 
 
-_NEED_NO_RUN: Final = (gaps.FORESEEN, gaps.CHECK_FAILS, gaps.CHECK_UNCLEAR, gaps.CLUSTER_UNREADY)
+_NEED_NO_RUN: Final = (
+    gaps.FORESEEN,
+    gaps.CHECK_FAILS,
+    gaps.CHECK_UNCLEAR,
+    gaps.CLUSTER_UNREADY,
+    gaps.BACKUP_UNFIT,
+    gaps.BACKUPS_UNFIT,
+)
 """The gaps of any requirement that the next look at the site, or the next plan, sees to be closed."""
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import product
 from typing import Final
@@ -10,6 +10,7 @@ from typing import Final
 from pytest_pveha.acceptance.model import Requirement, Status
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import ProofGap
+from pytest_pveha.acceptance.proving.unfit_backups import PREFIX
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Kind
@@ -30,7 +31,13 @@ _ECHOES: Final = {
     "services": "armed",
 }
 """The code of a finding → that of the readiness check which names its cause, if that fails too."""
-_CONSEQUENCES: Final = (gaps.CHECK_FAILS, gaps.CHECK_UNCLEAR, gaps.NEED_UNPROVEN, gaps.NOTHING_PROVEN)
+_CONSEQUENCES: Final = (
+    gaps.CHECK_FAILS,
+    gaps.CHECK_UNCLEAR,
+    gaps.NEED_UNPROVEN,
+    gaps.NOTHING_PROVEN,
+    gaps.BACKUPS_UNFIT,
+)
 """The gaps that end with the repair of an objection, or of another requirement."""
 
 
@@ -114,10 +121,20 @@ def _of_gap(site: Evidence, needed: Requirement, gap: ProofGap) -> Repair:
             remedy = f"Make sure that {listed(units)} runs, enable it, and back the guest up again."
             return replace(repair, remedy=remedy, commands=(enable, backup))
         case gaps.NO_BACKUP if backup := _backup(site, needed.id):
-            cause = "Only a restore can time a boot without stopping the guest, and there is no backup."
-            remedy = "Add the guest to a backup job (Datacenter, Backup), and back it up now."
-            return Repair(cause, remedy, (backup,), repair.unblocks, frozenset({(gap.code.name, needed.id)}))
+            return _first_backup(needed.id, backup, repair.unblocks)
+        case gaps.BACKUP_UNFIT if backup := _backup(site, sid := needed.id.removeprefix(PREFIX)):
+            if gap.fields["cause"] == gaps.NO_BACKUP.name:
+                return _first_backup(sid, backup, repair.unblocks)
+            replaces = frozenset((code, sid) for code in gap.fields["cause"].split())
+            return replace(repair, commands=(backup,), replaces=replaces)
     return repair
+
+
+def _first_backup(sid: str, backup: str, unblocks: Mapping[str, str]) -> Repair:
+    """Return the repair for a guest without a backup. ``backup`` is the command that makes one."""
+    cause = "There is no backup to restore, and only a restore can time a boot without stopping the guest."
+    remedy = "Add the guest to a backup job (Datacenter, Backup), and back it up now."
+    return Repair(cause, remedy, (backup,), unblocks, frozenset({(gaps.NO_BACKUP.name, sid)}))
 
 
 def _home(site: Evidence, sid: str) -> str:

@@ -21,6 +21,7 @@ from pytest_pveha.acceptance.proving.guest_obstacles import with_obstacle
 from pytest_pveha.acceptance.proving.guests import guests_of
 from pytest_pveha.acceptance.proving.nodes import Nodes
 from pytest_pveha.acceptance.proving.standby_guests import standby_guests
+from pytest_pveha.acceptance.proving.unfit_backups import open_restores, with_classic_held, with_its_parts
 from pytest_pveha.acceptance.proving.whole_site import other_tests, with_objections
 from pytest_pveha.acceptance.rows import AcceptedGap, EarlierRecord
 from pytest_pveha.acceptance.what_counts import Evidence
@@ -72,12 +73,12 @@ def evaluate(
     requirements = with_objections(site, requirements)
     if site.inventory.model.standby is None:
         requirements = list(with_proven_needs(site, requirements))
-    requirements += other_tests(site)
+    requirements += [*open_restores(site, requirements), *other_tests(site)]
     requirements = _with_guest_names(site, requirements)
     exceptions = _lasting_exceptions(site, earlier, requirements) if earlier else {}
-    exceptions |= {new.id: new for new in given_today(site, [by_name(name, requirements) for name in accepted])}
-    for name in withdrawn:
-        exceptions.pop(by_name(name, requirements, WITHDRAW).id, None)
+    exceptions |= {new.id: new for new in given_today(site, _meant(accepted, requirements, ACCEPT))}
+    for requirement in _meant(withdrawn, requirements, WITHDRAW):
+        exceptions.pop(requirement.id, None)
     requirements = _with_exceptions(site, requirements, exceptions)
     verdict, until = _verdict(site, requirements), _last_day(site, requirements)
     return StatusOf(site, tuple(requirements), verdict, until, testable_nodes, tuple(exceptions.values()))
@@ -108,6 +109,7 @@ def _with_exceptions(
     If none is proven or due, this adds one for “At least one proof”.
     """
     decided = [excepted(site, requirement, exceptions.get(requirement.id)) for requirement in requirements]
+    decided = with_classic_held(decided)
     if not any(requirement.state is State.PROVEN or requirement.is_due for requirement in decided):
         decided.append(_at_least_one_proof(decided))
     return decided
@@ -118,6 +120,14 @@ def _at_least_one_proof(unprovable: Sequence[Requirement]) -> Requirement:
     nodes_first = sorted(unprovable, key=lambda requirement: requirement.kind is not Kind.NODE)
     remedy = next((requirement.remedy for requirement in nodes_first if requirement.remedy), "")
     return Requirement(Kind.OTHER, ANYTHING, "At least one proof").lacking(gaps.NOTHING_PROVEN(remedy=remedy))
+
+
+def _meant(names: Collection[str], requirements: Sequence[Requirement], option: str) -> list[Requirement]:
+    """Return the requirements that the signer means by these names. Raises as ``by_name`` does."""
+    meant = []
+    for name in names:
+        meant += with_its_parts(by_name(name, requirements, option), requirements)
+    return meant
 
 
 def by_name(name: str, requirements: Sequence[Requirement], option: str = ACCEPT) -> Requirement:

@@ -166,12 +166,9 @@ class InventoryFile:
     def levels(self) -> Levels:
         """Return the findings whose severity the inventory changes, each with its level and the reason.
 
-        If it sets ``backup.max_age`` itself, a missing or older backup fails. An update sets some levels of its own.
+        An update sets some levels of its own.
         """
         levels = {code: (changed.level, changed.reason) for code, changed in self.model.levels.items()}
-        if self.model.backup is not None and "max_age" in self.model.backup.model_fields_set:
-            for code in ("no-backup", "backups-recent"):
-                levels.setdefault(code, ("fail", "The inventory sets backup.max_age."))
         if self.updating:
             return Levels({**levels, **OF_UPDATE})
         return Levels(levels)

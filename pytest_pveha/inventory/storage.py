@@ -162,7 +162,8 @@ class Backup(Block):
     tiers: tuple[Slug, ...] = ()
     """Tiers that need backups. Default: all."""
     max_age: PositiveDuration = MAX_AGE
-    """Greatest age of a guest's newest backup. If you set it, a missing or older backup fails; if not, it warns."""
+    """Greatest age of a guest's newest backup. An older one keeps that guest's restore open. Without this key, the
+    limit is a day more than its job's longest pause, or eight days if it has no job; the default then only warns."""
     pbs: Pbs | None = None
     """Access to the Proxmox Backup Server. Without it, owner and verification are read from Proxmox VE."""
     restore: Restore | None = None

@@ -202,7 +202,7 @@ class Tier(Block):
     write_stall: PositiveDuration = 60.0
     """Longest time that a write may hang while storage fails over."""
     restore_rpo: PositiveDuration | None = None
-    """Greatest age of the backup that a restore starts from. Default: `backup.max_age`."""
+    """Greatest age of the backup that a restore starts from. An older one is rejected."""
 
 
 class TierOverride(Block):

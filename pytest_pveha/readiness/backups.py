@@ -5,24 +5,32 @@ A *protected* guest is one that the inventory wants backed up.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from ipaddress import ip_address
 from itertools import pairwise
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.backup.backups import NOT_OWNER, WRONG_KEY, Backups
+from pytest_pveha.handles.backup.isolation import disks_left_out
+from pytest_pveha.handles.backup.job_schedules import JOB_LASTS, allowed_ages, jobs_of
 from pytest_pveha.handles.backup.pbs import AUDIT, may_restore
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.guests.guest_devices import Drive
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.backups import Listed, listed_on, newest_backups
-from pytest_pveha.readiness.check import Check, by_subject, check
+from pytest_pveha.readiness.check import Check, check
+from pytest_pveha.terms.backup_gaps import WEEK
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.lists import listed as in_a_list
 
 HOUR = 3600.0
+UNSCHEDULED = WEEK + JOB_LASTS
+"""Seconds after which a backup is overdue if neither the inventory nor a job tells how often it is made."""
 _RESOLVED = 10.0
 NOT_VERIFIED = "Proxmox VE doesn't verify vzdump files, so only a restore shows that one can be read"
 
@@ -37,6 +45,12 @@ FOREIGN = define(
     "the newest backup with the number of {subject} is another guest's",
     "If two clusters share the storage, give each its own namespace or folder: they prune each other's backups. If the "
     "number was used before, back up {subject} now",
+    "warning",
+)
+JOB_STAYS_BEHIND = define(
+    "backup-job-stays-behind",
+    "no backup job would back up {guests} after a failover to {nodes}",
+    "Set the job's node to “All” (Datacenter, Backup). A job skips the guests on other nodes, and still ends well",
     "warning",
 )
 DAMAGED = define(
@@ -82,38 +96,54 @@ def protected(observer: Observer) -> list[Guest]:
     about="backups",
 )
 def _recent(observer: Observer) -> Answer:
-    """Each guest that must be backed up has a backup that is younger than the inventory's limit.
+    """Each guest that must be backed up has a backup that is younger than the inventory's limit, or else its job's.
 
     If a storage may hide backups from us, a missing or old one is only "can't tell". ``foreign`` backups have a guest's
     VMID but belong to another guest, and ``unsure`` says why we can't tell that of others.
     """
     listed, sids = _newest_of_protected(observer), _protected_sids(observer)
-    now, limit = observer.site.clock.now().utc / SECOND, _backups_of_site(observer).block.max_age
+    now, max_age = observer.site.clock.now().utc / SECOND, _backups_of_site(observer).block.max_age
     absent, why_hidden = listed.missing(sids)
     findings = [NO_BACKUP(sid) for sid in absent]
-    for sid in sids:
-        if sid not in listed.newest:
+    ages = {sid: now - listed.newest[sid].taken for sid in sids if sid in listed.newest}
+    old = [sid for sid, age in ages.items() if age > max_age]
+    limits = _known_limits(observer, old)
+    for sid in old:
+        limit = limits.get(sid, max_age)
+        if ages[sid] <= limit:
             continue
-        age = now - listed.newest[sid].taken
-        if age <= limit:
-            continue
-        finding = _recent.code(sid, hours=round(age / HOUR, 1), limit=limit)
+        is_overdue = ages[sid] > limits.get(sid, UNSCHEDULED)
+        finding = _recent.code(sid, hours=round(ages[sid] / HOUR, 1), limit=limit, is_overdue=is_overdue)
         if why := listed.hiding([sid]):
             headline = f"we can't tell whether {sid} has a recent backup"
-            finding = _recent.code.unknown(headline, sid, f"{finding.text}; {why}")
+            finding = _recent.code.unknown(headline, sid, f"{finding.text}; {why}", is_overdue=is_overdue)
         findings.append(finding)
     findings += [FOREIGN(sid, backup.volume) for sid, backup in sorted(listed.foreign.items())]
+    if unseen := [sid for sid in sids if sid not in ages and sid not in absent]:
+        headline = f"we can't tell whether there is a backup of {in_a_list(unseen)}"
+        findings.append(_recent.code.unknown(headline, "", why_hidden, unseen=unseen))
     if findings:
         return wrong(*findings)
-    if doubt := why_hidden or min(listed.unsure.values(), default=""):
+    if doubt := min(listed.unsure.values(), default=""):
         return cant_tell(doubt)
-    return yes(f"{counted(len(sids), 'guest')}, none older than {limit / HOUR:g} h")
+    return yes(f"{counted(len(sids), 'guest')}, none older than {max([max_age, *limits.values()]) / HOUR:g} h")
+
+
+def _known_limits(observer: Observer, sids: Sequence[str]) -> dict[str, float]:
+    """Return guest → the seconds that its backup may be old, if the inventory or a job's schedule tells that."""
+    site, block = observer.site, _backups_of_site(observer).block
+    if not sids or "max_age" in block.model_fields_set:
+        return dict.fromkeys(sids, block.max_age)
+    with suppress(SiteError):
+        guests = [row for sid, row in site.cluster.guests().items() if sid in sids]
+        return allowed_ages(site.cluster, guests, lambda: site.clock.deadline(READ))
+    return {}
 
 
 @check(
     "backups-whole",
     "The backups of protected guests include every disk",
-    "Set `backup=1` on the disk (a container's mount points are left out by default)",
+    "Set `backup=1` on the disk (a container's mount points are left out by default), and back the guest up again",
     short="Complete backups",
     headline="the backups of {subject} leave out a disk",
     level="warning",
@@ -124,15 +154,33 @@ def _whole(observer: Observer) -> Answer:
     disk."""
     site = observer.site
     rows = site.cluster.guests()
-    left_out = []
+    listed = Listed()
+    with suppress(SiteError):  # the check of their age tells that
+        listed = _newest_of_protected(observer)
+    findings = []
     for guest in protected(observer):
         if guest.sid not in rows:
             return cant_tell(f"{guest.sid} is not shown by the API")
-        for drive in site.cluster.hardware(guest.sid, rows[guest.sid].node).drives:
-            if not drive.backed_up and not drive.medium:
-                left_out.append((guest.sid, f"{drive.key} ({drive.volume})"))
+        unsaved = _not_in_newest_backup(listed, guest.sid)
+        drives = site.cluster.hardware(guest.sid, rows[guest.sid].node).drives
+        left_out = [drive for drive in drives if not drive.medium and (drive.key in unsaved or not drive.backed_up)]
+        if left_out:
+            details = "; ".join(f"{drive.key} ({drive.volume})" for drive in left_out)
+            own_disks = [drive.key for drive in left_out if not _is_path_of_node(drive)]
+            findings.append(_whole.code(guest.sid, details, disks=own_disks))
     good = yes(f"every disk of {counted(len(protected(observer)), 'guest')} is included in the backups")
-    return unless(by_subject(_whole.code, left_out), good)
+    return unless(findings, good)
+
+
+def _not_in_newest_backup(listed: Listed, sid: str) -> list[str]:
+    """Return the keys of the disks that the guest's newest backup has left out; none if that wasn't opened."""
+    contents = listed.contents.get(listed.newest[sid].volume) if sid in listed.newest else None
+    return disks_left_out(contents.settings) if contents else []
+
+
+def _is_path_of_node(drive: Drive) -> bool:
+    """Return whether it is a container's bind or device mount. No setting makes vzdump save that."""
+    return drive.key.startswith("mp") and not drive.storage
 
 
 @check(
@@ -213,17 +261,44 @@ def _key(observer: Observer) -> Answer:
     about="backups",
 )
 def covered(observer: Observer) -> Answer:
-    """Every guest that HA manages, in the inventory or not, has a backup. This needs no block ``backup``."""
+    """Every guest that HA manages, in the inventory or not, has a backup, and keeps its job after a failover.
+
+    This needs no block ``backup``.
+    """
     managed = sorted(observer.site.cluster.wanted())
     if not managed:
         return yes("no guest is under HA")
     listed = newest_backups(observer.site, managed)
     absent, why_hidden = listed.missing(managed)
-    if absent:
-        return wrong(*(covered.code(sid, "no storage of the cluster has one") for sid in absent))
+    findings = [covered.code(sid, "no storage of the cluster has one") for sid in absent]
+    with observer.tolerating("we don't know whether backup jobs follow their guests", SiteError):
+        findings += _jobs_that_stay_behind(observer, managed)
+    if findings:
+        return wrong(*findings)
     if doubt := why_hidden or min(listed.unsure.values(), default=""):
         return cant_tell(doubt)
     return yes(f"{len(managed)} HA guests, each backed up")
+
+
+def _jobs_that_stay_behind(observer: Observer, managed: Sequence[str]) -> Iterator[Finding]:
+    """Yield warnings of the guests whose jobs are all bound to nodes, if HA may start them on another one."""
+    site = observer.site
+    jobs = site.cluster.backup_jobs()
+    if not any(job.node for job in jobs):
+        return
+    rows, allowed = site.cluster.guests(), site.cluster.ha_rules().candidates()
+    # the list of guests hides a pool that our token may not see
+    has_pool_job = any(job.pool and not job.node for job in jobs)
+    may_hide_pools = has_pool_job and not any(row.pool for row in rows.values())
+    guests_by_nodes: dict[tuple[str, ...], list[str]] = {}
+    for sid in managed:
+        served = {job.node for job in jobs_of(rows[sid], jobs)} if sid in rows else set()
+        if not served or "" in served or may_hide_pools:
+            continue
+        if unserved := set(allowed.get(sid, site.nodes.names)) - served - {rows[sid].node}:
+            guests_by_nodes.setdefault(tuple(sorted(unserved)), []).append(sid)
+    for nodes, sids in guests_by_nodes.items():
+        yield JOB_STAYS_BEHIND.shown_as({"guests": in_a_list(sids)}, "", "", {"guests": sids, "nodes": list(nodes)})
 
 
 @check(

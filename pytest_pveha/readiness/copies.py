@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from pytest_pveha.clock import SECOND, Clock
 from pytest_pveha.errors import AuthRefused
+from pytest_pveha.handles.backup.isolation import disks_left_out
 from pytest_pveha.handles.guests.agent import AgentForbids, CannotRun, Inside
 from pytest_pveha.handles.guests.guest_system import ProgramFailed, checksum
-from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, no, wrong, yes
 from pytest_pveha.observe.copies import RestoredCopy, node_of_original, original, reaches, settings_of
 from pytest_pveha.observe.freezes import despite_freeze
 from pytest_pveha.observe.observer import Observer
@@ -47,6 +48,21 @@ OTHER_CONTENT = define(
     "Check that `backup.restore.checksum_file` names a file that never changes; if it does, make a new backup and "
     "restore that",
 )
+DISK_LEFT_OUT = define(
+    "restored-without-disk",
+    "{subject} was restored without the data of {disks}, which its backup leaves out",
+    "Set `backup=1` on that disk, and back the guest up again",
+    "warning",
+)
+
+
+def lacking_disks(copy: RestoredCopy) -> list[Check]:
+    """Return the check that warns of the disks whose data the copy lacks; none if its backup has all."""
+    disks = disks_left_out(copy.saved)
+    if not disks:
+        return []
+    answer = wrong(DISK_LEFT_OUT(copy.of.sid, disks=disks))
+    return [Check.of(DISK_LEFT_OUT, "Restored disks", "The copy has the data of every disk", lambda _: answer)]
 
 
 def apart(copy: RestoredCopy) -> Check:

@@ -103,7 +103,7 @@ class Objectives:
         self.settle = block.settle
         self.restore_rto = block.restore_rto
         """None if the inventory promises no time."""
-        max_backup_age = preferred(inventory.model.backup, "max_age") if inventory.model.backup is not None else 0.0
+        max_backup_age = Default(inventory.model.backup.max_age) if inventory.model.backup is not None else 0.0
         self.restore_rpo = Objective(
             "restore_rpo", {name: tier.restore_rpo or max_backup_age for name, tier in tiers.items()}
         )

@@ -16,6 +16,8 @@ class Kind(StrEnum):
     """One of the classic tests."""
     NODE = "node"
     GUEST = "guest"
+    RESTORE = "restore"
+    """An HA guest's restore. It is listed only while that guest's backup is missing, too old or incomplete."""
     OTHER = "other"
     """Anything else that speaks against the site: its readiness, or a test or step that wasn't accepted."""
 

@@ -183,6 +183,12 @@ NOTHING_TO_RESTORE: Final = GapCode(
 )
 PROGRAMS_FORBIDDEN: Final = GapCode("programs-forbidden", _UNPROVABLE)
 """The guest agent of a restored copy may run no programs. No setting of ours helps then."""
+BACKUPS_UNFIT: Final = GapCode("backups-unfit", _UNPROVABLE)
+"""The restores have passed, but that of an HA guest is open. It ends when each of those is repaired or accepted."""
+
+# --- of a guest's restore
+
+BACKUP_UNFIT: Final = GapCode("backup-unfit", _UNPROVABLE)
 
 # --- of a guest: it would stay down, or be late
 

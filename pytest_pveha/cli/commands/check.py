@@ -35,6 +35,9 @@ _LAST_ROWS = 5
 _ADVICE_TO_CHECK = re.compile(r"[.;] (Run “pveha check”|`pveha check` lists).*")
 """Remedies are written for runs and sealed in their verdicts. Some send the reader to this very command."""
 
+_LOSE_BACKUPS = ("backup-job-stays-behind",)
+"""These warnings come first, because nothing else would tell of a guest that is no longer backed up."""
+
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
@@ -140,6 +143,7 @@ class Screen:
 
     def _warn(self, answers: list[PreflightAnswer]) -> None:
         """Print as many warnings as fit on the screen, each headline once, and then the number of the rest."""
+        answers = sorted(answers, key=lambda answer: not (answer.finding and answer.finding.code in _LOSE_BACKUPS))
         rows = {answer.finding.headline if answer.finding else str(answer): _word(answer) for answer in answers}
         for shown, (text, word) in enumerate(rows.items()):
             if _height(text) > self._free_rows:

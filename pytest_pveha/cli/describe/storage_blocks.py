@@ -12,6 +12,7 @@ from pytest_pveha.cli.describe.source import Source
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.backup.backups import Backup
+from pytest_pveha.handles.backup.job_schedules import allowed_ages
 from pytest_pveha.handles.ceph import Ceph, shell
 from pytest_pveha.handles.ceph.api import has_none
 from pytest_pveha.handles.cluster import next_id
@@ -114,10 +115,21 @@ def backup(source: Source, draft: Draft) -> None:
         draft.put(
             "backup", "storage", value=storage.name, guess="" if certain else "it has backups of the most HA guests"
         )
+        _max_age(source, draft)
         if storage.type == PBS:
             draft.lack("backup", line=_server(Storages(source.api).backups(storage.name).storage(source.deadline())))
         if (onto := _for_copies(source)) is not None:
             restores_onto(source, draft, onto)
+
+
+def _max_age(source: Source, draft: Draft) -> None:
+    """Allow backups the age that the jobs of the HA guests need."""
+    with draft.reading("backup", "max_age"):
+        guests = [source.guests[sid] for sid in source.tested()]
+        ages = allowed_ages(source.cluster, guests, source.deadline)
+        if ages:
+            hours = math.ceil(max(ages.values()) / 3600)
+            draft.put("backup", "max_age", value=f"{hours} h", guess="the longest pause of a backup job, and a day")
 
 
 def free_range(source: Source, least: int, count: int, besides: Collection[int] = ()) -> list[int]:

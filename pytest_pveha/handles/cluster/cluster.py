@@ -492,6 +492,10 @@ class Cluster:
                 jobs.append(replace(job, begins=schedules.next_run(self._api, job.schedule, after=moment - 1)))
         return tuple(jobs)
 
+    def longest_pause(self, job: BackupJob, deadline: Callable[[], Deadline]) -> float:
+        """Return the most seconds between two runs of the job; infinite if its runs end."""
+        return schedules.longest_interval(self._api, job.schedule, deadline)
+
     def recent_tasks(self, since: float, deadline: Deadline | None = None) -> tuple[RecentTask, ...]:
         """Return the recent tasks of all nodes that still ran at that time (epoch s) or began later."""
         tasks = []

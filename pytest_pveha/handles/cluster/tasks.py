@@ -28,6 +28,20 @@ class BackupJob:
     node: str = ""
     """The only node on which it runs; empty for all."""
     schedule: str = field(default="", compare=False)
+    included: tuple[str, ...] = field(default=(), compare=False)
+    """The numbers of the guests that it names."""
+    pool: str = field(default="", compare=False)
+
+    def takes(self, number: str, pool: str) -> bool:
+        """Return whether it selects the guest with that VMID and pool, provided that the guest is on its node.
+
+        Source: pve-manager 9.2, PVE/VZDump.pm, get_included_guests.
+        """
+        if self.pool:
+            return pool == self.pool
+        if self.included:
+            return number in self.included
+        return self.all and number not in self.excluded
 
     def __str__(self) -> str:
         return f"{self.id} at {datetime.fromtimestamp(self.begins, UTC):%H:%M} UTC"
@@ -62,6 +76,7 @@ class RecentTask:
 def parse_backup_job(row: JsonObject) -> BackupJob:
     """Parse a row of GET /cluster/backup."""
     excluded_vmids = re.findall(r"[0-9]+", str(row.values.get("exclude", "")))
+    included_vmids = re.findall(r"[0-9]+", str(row.values.get("vmid", "")))
     return BackupJob(
         id=row.word("id"),
         begins=row.number("next-run", 0),
@@ -70,6 +85,8 @@ def parse_backup_job(row: JsonObject) -> BackupJob:
         excluded=tuple(excluded_vmids),
         node=row.word("node", ""),
         schedule=row.word("schedule", ""),
+        included=tuple(included_vmids),
+        pool=str(row.values.get("pool") or ""),
     )
 
 

@@ -9,13 +9,15 @@ from typing import Literal
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.backup.backups import Backup, Backups, unseen
+from pytest_pveha.handles.backup.backups import Backup, Backups, Contents, unseen
 from pytest_pveha.handles.site import Site
 from pytest_pveha.passes import in_parallel, once_per_plan
 from pytest_pveha.terms.grouping import grouped
 
 SEARCHED = 12
 """Most backups with a guest's number that are opened to find its own. Each takes a node about a second."""
+
+type _Owner = Literal["this guest", "another", "perhaps another"]
 
 
 @dataclass(slots=True)
@@ -32,6 +34,8 @@ class Listed:
     """Guest → a backup of another guest with its number, newer than its own."""
     unsure: dict[str, str] = field(default_factory=dict)
     """Guest → why it isn't known whether a backup with its number is its own."""
+    contents: dict[str, Contents] = field(default_factory=dict)
+    """By volume, for the backups that were opened."""
 
     def hiding(self, sids: Collection[str]) -> str:
         """Return why these guests may have backups that aren't listed; empty if they have none."""
@@ -89,6 +93,7 @@ def _merge_newer(merged: Listed, other: Listed, settled: set[str]) -> None:
     ``foreign`` has other guests' backups with the same VMID, and ``unsure`` why a backup's owner is in doubt.
     """
     merged.foreign |= other.foreign
+    merged.contents |= other.contents
     for backup in other.newest.values():
         if backup.sid not in settled and backup.taken >= merged.newest.get(backup.sid, backup).taken:
             merged.newest[backup.sid] = backup
@@ -145,10 +150,11 @@ def find_own(site: Site, seen: Listed, numbered: Sequence[Backup], node: str) ->
     for backup in numbered[:SEARCHED]:
         seen.newest[sid] = backup
         try:
-            owner = once_per_plan((site.copies, backup.volume, node), partial(_owner, site, backup, node))
+            owner, contents = once_per_plan((site.copies, backup.volume, node), partial(_opened, site, backup, node))
         except SiteError as error:
             seen.unsure[sid] = f"we can't tell whether {backup.volume} is of this {sid}: {error}"
             return
+        seen.contents[backup.volume] = contents
         if owner == "this guest":
             return
         if owner == "another":
@@ -161,14 +167,14 @@ def find_own(site: Site, seen: Listed, numbered: Sequence[Backup], node: str) ->
         seen.unsure[sid] = f"the newest {SEARCHED} backups with the number of {sid} are another guest's"
 
 
-def _owner(site: Site, backup: Backup, node: str) -> Literal["this guest", "another", "perhaps another"]:
-    """Return whether the backup is of the guest that has its VMID now. The node reads it. Raises SiteError."""
+def _opened(site: Site, backup: Backup, node: str) -> tuple[_Owner, Contents]:
+    """Return whether the backup is of the guest that has its VMID now, and what it says. Raises SiteError."""
     row = site.cluster.guests().get(backup.sid)
     settings = (site.copies.settings(backup.sid, row.node) if row else None) or {}
     contents = site.storages.backups(backup.storage).contents(backup, node)
     if not contents.is_of_another(settings):
-        return "this guest"
-    return "another" if contents.is_surely_of_another(settings) else "perhaps another"
+        return "this guest", contents
+    return "another" if contents.is_surely_of_another(settings) else "perhaps another", contents
 
 
 def backups_with(site: Site, sid: str) -> Backups:

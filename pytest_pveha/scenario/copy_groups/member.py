@@ -26,7 +26,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.side_by_side import Steps
 from pytest_pveha.readiness.booted_copies import boot_ends, has_booted, watch_of
 from pytest_pveha.readiness.check import Check
-from pytest_pveha.readiness.copies import apart, same_content, untouched
+from pytest_pveha.readiness.copies import apart, lacking_disks, same_content, untouched
 from pytest_pveha.readiness.inside_copies import application
 from pytest_pveha.scenario.copy_groups.one_copy import OneCopy, Waiting
 from pytest_pveha.scenario.scenario import Scenario
@@ -226,7 +226,7 @@ class Member(OneCopy):
             line = replace(line, group=group, queued=self._queued if alone_since else 0, alone_since=alone_since)
             replace(line, held_back=self._held_back(line.at)).write_to(self._observer.write)
             self._check(has_booted(copy, self.watch))
-        for check in (same_content(copy), *application(copy), untouched(copy)):
+        for check in (same_content(copy), *lacking_disks(copy), *application(copy), untouched(copy)):
             self._check(check)
 
     def _held_back(self, end: int) -> int:

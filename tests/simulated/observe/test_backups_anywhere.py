@@ -20,13 +20,15 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.backups import SEARCHED, newest_backups
 from pytest_pveha.readiness.backups import covered
 from pytest_pveha.readiness.check import REGISTERED
+from pytest_pveha.sim.servers import api_backups
 from pytest_pveha.sim.world.world import World
 from tests.support.api_kit import FIRST, THIRD, PlayedApi, observer_of
 from tests.support.fake_site import state
 from tests.support.servers_kit import small_site
 
 RECENT = REGISTERED["backups"]["backups-recent"]
-WEEK = 7 * 86400
+DAY = 86400
+WEEK = 7 * DAY
 
 
 def split(**others: list[int]) -> World:
@@ -141,3 +143,78 @@ def test_a_datastore_that_is_too_large_for_one_list_is_read_by_guest() -> None:
 
     world = split()
     assert found(RECENT, observer_of(world, FIRST, THIRD, api=Large(world))) == []
+
+
+def with_job(monkeypatch: pytest.MonkeyPatch, days_old: float = 0, **job: Any) -> World:
+    """Return a site whose newest backups are so old. With settings, it has a job for all guests."""
+    world = small_site(
+        backup={"storage": "pbs1", "age_hours": 24 * days_old or 1, "job_seconds": 3600 if job else None}
+    )
+    usual = api_backups.job
+    monkeypatch.setattr(api_backups, "job", lambda call, id: usual(call, id) | job)
+    return world
+
+
+@pytest.mark.parametrize(
+    ("job", "days_old", "overdue"),
+    [
+        ({"schedule": "sun 01:00"}, 7.5, []),
+        ({"schedule": "sun 01:00"}, 9, [True]),
+        ({"schedule": "mon..fri 21:00"}, 3.5, []),
+        ({"schedule": "monthly"}, 30, []),
+        ({"schedule": "21:00"}, 3, [True]),
+        ({"schedule": "monthly", "exclude": "101"}, 20, [True]),
+        ({"schedule": "monthly", "node": "elsewhere"}, 20, [True]),
+        ({}, 4, [False]),
+        ({}, 20, [True]),
+    ],
+)
+def test_without_a_limit_a_backup_is_as_old_as_its_job_allows(
+    monkeypatch: pytest.MonkeyPatch, job: dict[str, str], days_old: float, overdue: list[bool]
+) -> None:
+    answer = ask(RECENT.ask, observer_of(with_job(monkeypatch, days_old, **job), FIRST))
+    assert [finding.fields["is_overdue"] for finding in answer.findings] == overdue
+
+
+@pytest.mark.parametrize(
+    ("job", "max_age"), [({"schedule": "21:00"}, "48 h"), ({"schedule": "sun 01:00"}, "192 h"), ({}, None)]
+)
+def test_init_takes_the_allowed_age_from_the_job(
+    monkeypatch: pytest.MonkeyPatch, job: dict[str, str], max_age: str | None
+) -> None:
+    world, draft = with_job(monkeypatch, **job), Draft()
+    clock = observer_of(world).site.clock
+    backup(Source(Access((), "", "", Path()), cast("Any", PlayedApi(world)), clock, nodes={}), draft)
+    assert (draft.get("backup", "max_age"), draft.unread) == (max_age, {})
+
+
+@pytest.mark.parametrize(
+    ("job", "warned"),
+    [
+        ({"schedule": "21:00"}, []),
+        ({"node": "pve1"}, ["vm:101", "vm:103"]),
+        ({"node": "pve1", "vmid": "101"}, ["vm:101"]),
+        ({"node": "pve1", "enabled": 0}, []),
+    ],
+)
+def test_a_job_that_is_bound_to_a_node_warns(
+    monkeypatch: pytest.MonkeyPatch, job: dict[str, Any], warned: list[str]
+) -> None:
+    findings = ask(covered.ask, observer_of(with_job(monkeypatch, **job), FIRST)).findings
+    assert sorted(sid for finding in findings for sid in finding.fields["guests"]) == warned
+
+
+def test_a_disk_is_left_out_until_a_backup_has_it() -> None:
+    world = split()
+    for snapshot in world.pbs.on("pbs1", 101):
+        snapshot.config = snapshot.config | {"scsi0": f"{snapshot.config['scsi0']},backup=0"}
+    (finding,) = ask(REGISTERED["backups"]["backups-whole"].ask, observer_of(world, FIRST, THIRD)).findings
+    assert (finding.subject, finding.fields["disks"]) == ("vm:101", ["scsi0"])
+
+
+def test_a_guest_whose_backups_may_be_hidden_is_named() -> None:
+    world = split(other=[103])
+    world.points.replace("storage_active", lambda active, storage, node: storage.name != "local")
+    world.pbs.snapshots = world.pbs.on("pbs1")
+    (finding,) = ask(RECENT.ask, observer_of(world, FIRST, THIRD)).findings
+    assert (finding.verdict, finding.fields["unseen"]) == ("inconclusive", ["vm:103"])

@@ -41,8 +41,8 @@ def test_our_preference_binds_a_site_only_if_the_site_writes_it(tmp_path, key, t
     assert (isinstance(unset, Default), isinstance(written, Default)) == (True, False)
 
 
-@pytest.mark.parametrize(("max_age", "only_warns"), [("", {"bronze"}), (", max_age: 26 h", set())])
-def test_the_age_of_a_backup_fails_only_where_it_was_promised(tmp_path, max_age, only_warns):
+@pytest.mark.parametrize("max_age", ["", ", max_age: 26 h"])
+def test_the_age_of_a_backup_fails_only_where_a_tier_promises_it(tmp_path, max_age):
     limits = objectives_with(tmp_path, f"backup: {{storage: pbs1{max_age}}}\n").restore_rpo.by_tier
     assert limits == {"bronze": 26 * 3600, "gold": 2 * 3600}
-    assert {tier for tier, limit in limits.items() if isinstance(limit, Default)} == only_warns
+    assert {tier for tier, limit in limits.items() if isinstance(limit, Default)} == {"bronze"}

@@ -68,13 +68,13 @@ def test_old_backups_and_those_that_were_never_verified_are_a_warning(shell: She
 
 
 @pytest.mark.slow
-def test_a_backup_that_is_older_than_the_inventory_allows_fails(shell: Shell) -> None:
+def test_a_backup_that_is_older_than_the_inventory_allows_is_a_warning(shell: Shell) -> None:
     text = DEMO.read_text(encoding="utf-8").replace("defects: []", "defects: [backup-too-old]")
     path = shell.place / "site.yml"
     path.write_text(text.replace("\nbackup:\n", "\nbackup:\n  max_age: 30 h\n"), encoding="utf-8")
     done = shell.pveha("check", "-v", path)
-    assert done.code == 1, done.out
-    assert any("and the limit is 30 h" in line for line in done.starting("NO")), done.out
+    assert done.code == 0, done.out
+    assert any("and the limit is 30 h" in line for line in done.starting("WARNING")), done.out
 
 
 @pytest.mark.slow
