@@ -243,13 +243,12 @@ def test_services_and_guests_without_ha_are_measured(here: Place, defects: tuple
 
 
 @pytest.mark.proof
-def test_downtime_fails_an_update_only_against_an_objective_for_updates(here: Place) -> None:
-    """A tier's RTO is about failures, so missing it is a warning."""
+def test_downtime_fails_an_update_against_its_own_objective_or_else_the_rto(here: Place) -> None:
     tiers = {"gold": {"rto": "30 s"}, "silver": {"rto": "30 s"}}
     objectives = {**OBJECTIVES, "tiers": tiers, "scenarios": {"update": {"gold": {"rto": "40 s"}}}}
     inventory = site(here, update="one_reboot", blocks={"objectives": objectives})
     assert pveha(here, "watch", inventory, "--for", "1 min").returncode == 1
-    assert codes(here) >= {("fail", "downtime", "vm:101"), ("warning", "downtime", "vm:102")}
+    assert codes(here) >= {("fail", "downtime", "vm:101"), ("fail", "outage-above-rto", "vm:102")}
     assert verdict(here)["coverage"]["proven"] == 0
 
 
