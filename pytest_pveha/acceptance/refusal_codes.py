@@ -21,8 +21,8 @@ DEFECTS: Final = frozenset({
 })  # fmt: skip
 """The refusals that speak against the site."""
 PRECAUTIONS: Final = frozenset({
-    "ceph-not-ok-to-stop", "ceph-rebuild-too-big", "guest-cannot-return", "no-memory-left", "no-survivor-responds",
-    "restore-no-memory", "restore-no-space", "two-node-split",
+    "boot-cards", "boot-needs-passphrase", "ceph-not-ok-to-stop", "ceph-rebuild-too-big", "guest-cannot-return",
+    "no-memory-left", "no-survivor-responds", "restore-no-memory", "restore-no-space", "two-node-split",
 })  # fmt: skip
 """The refusals that last until the site changes, but only protect a test. They show no defect."""
 OBSTACLES: Final = frozenset({
@@ -38,7 +38,8 @@ CANNOT_BE_EMPTIED: Final = TOO_COSTLY | {
 }  # fmt: skip
 """Why a node can't be emptied until somebody changes the site or the consent."""
 SEEN_BY_CHECKS: Final = frozenset({
-    "disks", "guest-cannot-return", "guest-cannot-start", "needs", "no-memory-left", "no-replica-there", "stale-lock",
+    "boot-cards", "boot-needs-passphrase", "disks", "guest-cannot-return", "guest-cannot-start", "needs",
+    "no-memory-left", "no-replica-there", "stale-lock",
 })  # fmt: skip
 """The obstacles to a node's test that the readiness checks or the safety check of each look find too."""
 

@@ -35,9 +35,21 @@ MISSING_DISK = define(
 )
 PASSPHRASE = define(
     "boot-needs-passphrase",
-    "{subject} may stay down after each reboot or reset, until somebody types the passphrase of {volumes}",
-    "Have somebody at its console during a run, or leave {subject} out of consent.targets. Ignore this if Clevis or "
-    "another tool unlocks it",
+    "{subject} would stay down after each reboot or reset, until somebody types the passphrase of {volumes}",
+    "Let a TPM or Clevis unlock it. Or have somebody at its console during a run, and add "
+    "`levels: {{boot-needs-passphrase: {{level: warning, reason: WHY}}}}` to the inventory",
+    "warning",
+)
+MAYBE_PASSPHRASE = define(
+    "boot-may-need-passphrase",
+    "{subject} stays down after a reboot or reset, unless Clevis or a script unlocks {volumes}",
+    "Reboot {subject} once before the tests, and see that it comes back by itself",
+    "warning",
+)
+ABSENT_NIC = define(
+    "boot-nic-absent",
+    "the network configuration of {subject} names a NIC that doesn't exist",
+    "Correct /etc/network/interfaces on {subject}, or put that NIC back",
     "warning",
 )
 SET_BY_HAND = define(
@@ -82,7 +94,8 @@ def comes_back(observer: Observer, nodes: Nodes) -> Answer:
             findings.append(MISSING_DISK(name, mounts=list(missing_mounts)))
     for name, volumes in nodes.each(boot.locked_volumes).items():
         if volumes:
-            findings.append(PASSPHRASE(name, volumes=volumes))
+            code = MAYBE_PASSPHRASE if boot.has_unlocker(nodes[name]) else PASSPHRASE
+            findings.append(code(name, volumes=volumes))
     return unless(findings, yes("no network change is pending, and no disk is missing"))
 
 
@@ -133,7 +146,7 @@ def starts_all(observer: Observer, nodes: Nodes) -> Answer:
     "Pin the names with `pve-network-interface-pinning generate` or a .link file on the node, or correct "
     "/etc/network/interfaces",
     short="NIC names",
-    headline="{subject} may come back from a reboot without its network, because a NIC's name may change",
+    headline="{subject} would come back from a reboot without its network, because a NIC's name will change",
     level="warning",
     blocks=True,
     after="boot-units",
@@ -148,10 +161,15 @@ def finds_cards(observer: Observer, nodes: Nodes) -> Answer:
         next_boot = lost_cards(node, deadline)
         yield from by_subject(SET_BY_HAND, [(node.name, nic) for nic in next_boot.by_hand])
         yield from by_subject(finds_cards.code, [(node.name, nic) for nic in next_boot.lost])
+        yield from by_subject(ABSENT_NIC, [(node.name, nic) for nic in next_boot.absent])
         if next_boot.uncertain:
             yield UNKNOWN_NAME(node.name, nics=next_boot.uncertain)
 
     return _of_each_node(observer, nodes, lost, "every NIC that a network needs keeps its name")
+
+
+WOULD_NOT_RETURN = frozenset({PASSPHRASE.name, finds_cards.code.name})
+"""The warnings for which we don't take their node down. They are predictions, so they never reject a site."""
 
 
 @check_of_nodes(

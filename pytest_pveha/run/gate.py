@@ -9,6 +9,7 @@ from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import once_per_pass
+from pytest_pveha.readiness.boot import WOULD_NOT_RETURN
 from pytest_pveha.readiness.check import GUARDS, REGISTERED, CheckResult, with_guards_counting
 from pytest_pveha.readiness.checks import blocking_checks
 from pytest_pveha.readiness.cluster import NO_SUCH_GUEST, NOT_RUNNING, UNMANAGED
@@ -53,6 +54,7 @@ class Gate:
         findings = [finding for result in answered for finding in result.findings]
         if not never_crashes(inventory.production):
             findings += [NO_WAY_HOME(why.subject, why.details) for why in findings if why.fields.get(STRANDED)]
+        findings = [finding.at("fail") if finding.code in WOULD_NOT_RETURN else finding for finding in findings]
         for finding in inventory.levels.of(with_guards_counting(findings)):
             guest = GuestId.of(finding.subject)
             is_about_one = finding.subject in inventory.model.nodes or guest.is_vm or guest.is_container
@@ -66,8 +68,8 @@ class Gate:
 
 
 def _as_refusal(finding: Finding) -> Finding:
-    """Return the finding of a guard as one that refuses a fault and rejects nothing; any other as it is."""
-    if finding.code in GUARDS and finding.level == "fail":
+    """Return a finding that only guards our faults as one that refuses them and rejects nothing; any other as it is."""
+    if finding.code in GUARDS | WOULD_NOT_RETURN and finding.level == "fail":
         return replace(finding, level="unsafe", verdict="not proven")
     return finding
 

@@ -10,7 +10,7 @@ gives with the file is often not that of the next boot, so the site's files are 
 * It matches the present name and address, but a bond gives its members one address.
 * It doesn't run udev's rules. ``udevadm test`` does, but also runs their programs.
 
-A predicted name is only a warning, so rare ways to name a NIC aren't followed.
+A predicted name never rejects a site, so rare ways to name a NIC aren't followed.
 
 Sources: systemd 257, udev/net/link-config.c, 80-net-setup-link.rules and 99-default.link; systemd.link(5); pve-manager
 9.2, pve_network_interface_pinning.pm.
@@ -93,7 +93,9 @@ class NextBoot:
     """What a node's network will miss after its next boot."""
 
     lost: list[str] = field(default_factory=list)
-    """NICs that it won't find by their names, as far as predictions go; in words."""
+    """NICs that it finds by their names now, but won't then; in words."""
+    absent: list[str] = field(default_factory=list)
+    """NICs that it lacks already, so that the boot takes nothing away; in words."""
     uncertain: list[str] = field(default_factory=list)
     """NICs whose next name udev can't tell."""
     by_hand: list[str] = field(default_factory=list)
@@ -151,7 +153,7 @@ def _compared(
                 f"{parent} is configured with {card}, which doesn't exist, and works with {ports_now[0]}"
             )
         elif nic_now is None and any(next_names.values()):
-            report.lost.append(f"{parent} needs {card}, which no NIC is called")
+            report.absent.append(f"{parent} needs {card}, which no NIC is called")
         elif nic_now is None or not next_names[nic_now.name]:
             report.uncertain.append(card)
         elif not _will_be_called(card, nic_now, next_names[nic_now.name]):

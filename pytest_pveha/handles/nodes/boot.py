@@ -32,6 +32,8 @@ _NEXT_BOOT = _CHANGE, _SAME, _FSTAB, _MOUNTS, _CRYPTTAB, _ZFS_IS_LOADED
 """They are always read together, so that a pass sends one command."""
 _UNATTENDED = frozenset({"keyscript", "tpm2-device", "headless", "try-empty-password"})
 """Options of crypttab(5), in Debian's and in systemd's version, with which nobody types a passphrase."""
+_UNLOCKERS = ("/usr/bin/clevis", "/etc/zfs/initramfs-tools-load-key")
+"""Programs that answer a boot's question for a passphrase, and that /etc/crypttab doesn't name."""
 _CYCLE = re.compile(r"Found ordering cycle.*(?:\n.*: Found dependency on .*)*")
 _UNIT = re.compile(r"([^\s/]+\.[a-z]+)/[a-z-]+")
 _POOL = re.compile(r"^(\S[^\n]*):$", re.MULTILINE)
@@ -94,6 +96,13 @@ def locked_volumes(node: Node, deadline: Deadline | None = None) -> list[str]:
         ):
             volumes.append(encryption_root)
     return volumes
+
+
+def has_unlocker(node: Node, deadline: Deadline | None = None) -> bool:
+    """Return whether the node has a program that may unlock its encrypted volumes at a boot."""
+    readings = [succeeds("test", "-f", path) for path in _UNLOCKERS]
+    answers = node.ask_all(deadline, *readings)
+    return any(answers.of(reading) for reading in readings)
 
 
 def _prompts(key_file: str = "none", options: str = "") -> bool:

@@ -15,19 +15,23 @@ from pytest_pveha.faults.update import NodeUpdated
 from pytest_pveha.faults.verbs import in_force
 from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.nodes import boot
 from pytest_pveha.logbook.open_runs import state_home
 from pytest_pveha.observe import ceph, upkeep
 from pytest_pveha.observe.answer import Answer, never, no, yes
-from pytest_pveha.observe.condition import Condition, wait_until
+from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.progress import STALLED
 from pytest_pveha.observe.state.snapshot import RETRY_FOR
+from pytest_pveha.readiness.boot import finds_cards
+from pytest_pveha.readiness.check import CheckResult
+from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.update import meant_changes
 from pytest_pveha.run.update.rollout import Rollout
 from pytest_pveha.scenario.returned_nodes import REPORTS
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.scenario.site_guests import SiteGuests
-from pytest_pveha.terms.finding import define
+from pytest_pveha.terms.finding import Finding, define
 
 COMMAND_FAILED = define(
     "update-command-failed",
@@ -151,12 +155,21 @@ class NodeSteps:
         name, boot_id = self._node.name, self._node.boot_id()
         if boot_id != self._fault.boot_id and not self._rollout.waiting_kernel(name):
             return
+        self._rollout.run.guard.endangered += self._against_next_boot()
         before = replace(self._scenario.before, boot_ids={name: boot_id})
         with self._without_rebuild():
             with self._faults.clean_reboot(self._node):
                 self._scenario.expect(upkeep.rebooted(self._node, before))
             self._rollout.note_versions(name)
             self._await_ceph()
+
+    def _against_next_boot(self) -> tuple[Finding, ...]:
+        """Return why a reboot must be refused now that the packages are new: a newer udev may rename a NIC."""
+        has_pending_network, _ = boot.pending(self._node)
+        if has_pending_network:  # the command may have pinned the names, and the boot then takes its new file
+            return ()
+        answer = ask(finds_cards.ask, self._scenario.observer)
+        return Gate.of([CheckResult(finds_cards, answer)], self._rollout.run.declared).narrow
 
     def _without_rebuild(self) -> ExitStack:
         """Set noout on the node's OSDs until the stack closes. The user's command must not see that health warning."""

@@ -61,6 +61,7 @@ class Design:
         nodes = list(site.nodes)
         needed = {"ceph-degraded": nodes[1:], "mesh-cable-dead": nodes[:1], "drbd-last-copy": nodes[:1]}
         needed[NO_DEVICE_BLOCK] = nodes
+        needed["boot-needs-passphrase"] = nodes[-1:]
         for line in command.events("dead"):
             if line["node"] in needed.get(self.danger, ()):
                 yield f"{line['node']} went down in spite of {self.danger}."

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from pytest_pveha.sim.defects import DEFECTS, Site
+from pytest_pveha.sim.defects import Site
 from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.storage_facts import configured
 
@@ -78,8 +78,7 @@ def rbd_commands_fail(site) -> None:
 
 @regression(finds="network-trial-failed")
 def kernel_renames_nics(site) -> None:
-    """The guide for the upgrade from 8 to 9"""
-    DEFECTS["card-renamed-at-boot"].plant(site)
+    """The guide for the upgrade from 8 to 9. udev predicts no other name."""
     lives = {node.name: node.life for node in site.nodes}
     site.replace("uplink", lambda plugged_in, node: plugged_in and node.life == lives[node.name])
     site.replace("guest_reachable", lambda reached, guest, node: reached and node.life == lives[node.name])

@@ -3,6 +3,7 @@
 from pytest_pveha.acceptance import refusal_codes
 from pytest_pveha.faults.safety import interlock
 from pytest_pveha.faults.safety.objections.codes import CAUSES, ObjectionKind
+from pytest_pveha.readiness.boot import WOULD_NOT_RETURN
 from pytest_pveha.run import evacuations
 from pytest_pveha.terms import left_out, refusals
 from pytest_pveha.terms.finding import Code
@@ -16,7 +17,7 @@ def test_each_objection_about_the_site_is_a_defect_or_a_precaution() -> None:
 
 
 def test_each_named_code_exists() -> None:
-    defined = set(CAUSES)
+    defined = {*CAUSES, *WOULD_NOT_RETURN}
     for module in (interlock, evacuations, left_out, refusals):
         defined |= {code.name for code in vars(module).values() if isinstance(code, Code)}
     named = refusal_codes.DEFECTS | refusal_codes.PRECAUTIONS | refusal_codes.OBSTACLES

@@ -136,6 +136,11 @@ def test_a_bridge_that_loses_its_nic_is_named(case: str, tmp_path: Path) -> None
     ]
 
 
+def test_a_nic_that_is_missing_already_is_no_loss_of_the_next_boot(tmp_path: Path) -> None:
+    answer = checked(tmp_path, bridge("eno7") | nic())
+    assert [(finding.level, finding.code) for finding in answer.findings] == [("warning", "boot-nic-absent")]
+
+
 @pytest.mark.parametrize("case", UNCERTAIN)
 def test_an_uncertain_name_is_reported_and_blocks_nothing(case: str, tmp_path: Path) -> None:
     answer = checked(tmp_path, UNCERTAIN[case])

@@ -78,9 +78,15 @@ def test_an_ordering_cycle_fails_only_with_a_unit_of_the_cluster(
         ("system /dev/sda3 none luks,keyscript=/sbin/fetch-key", False),
     ],
 )
-def test_a_passphrase_at_boot_is_a_warning(line: str, waits: bool) -> None:
+def test_a_passphrase_at_boot_is_a_warning(line: str, waits: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(boot, "has_unlocker", lambda node: False)
     found = [(finding.code, finding.level, finding.fields) for finding in asked(FSTAB, crypttab=f"{line}\n")]
     assert found == [("boot-needs-passphrase", "warning", {"volumes": ["system"]})] * waits
+
+
+def test_a_passphrase_that_a_program_may_give_is_only_a_guess(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(boot, "has_unlocker", lambda node: True)
+    assert [found.code for found in asked(FSTAB, crypttab="system /dev/sda3\n")] == ["boot-may-need-passphrase"]
 
 
 @pytest.mark.parametrize(

@@ -11,12 +11,14 @@ from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.safety.objections import manager, ourselves
 from pytest_pveha.inventory import load
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, wrong
+from pytest_pveha.readiness import boot
 from pytest_pveha.readiness.boot import comes_back
 from pytest_pveha.readiness.check import Check, CheckResult
 from pytest_pveha.readiness.migration import ways
 from pytest_pveha.readiness.way_home import way_home
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.interlock_check import answer_of
+from pytest_pveha.run.planning.codes import check_levels
 from pytest_pveha.terms.finding import Code, carried_by
 
 INVENTORY = load(Path(__file__).parents[3] / "inventories" / "sim-3node.yml")
@@ -48,6 +50,34 @@ def test_a_guard_of_our_undo_warns_and_refuses_faults(check: Check, subject: str
     assert [finding.level for finding in result.findings] == ["warning"]
     assert [finding.level for finding in (gate.narrow if subject else gate.shut)] == ["unsafe"]
     assert Gate.of([CheckResult(check, cant_tell("silent"))], INVENTORY).shut
+
+
+@pytest.mark.parametrize(
+    ("code", "refused"),
+    [
+        (boot.finds_cards.code, ["pve2"]),
+        (boot.PASSPHRASE, ["pve2"]),
+        (boot.MAYBE_PASSPHRASE, []),
+        (boot.ABSENT_NIC, []),
+        (boot.UNKNOWN_NAME, []),
+        (boot.OTHER_CYCLE, []),
+    ],
+    ids=lambda value: getattr(value, "name", ""),
+)
+def test_a_node_that_would_not_return_stays_up_but_a_guess_refuses_nothing(code: Code, refused: list[str]) -> None:
+    result = CheckResult(comes_back, wrong(code("pve2", volumes=["system"], nics=["eno1"])))
+    gate = Gate.of([result], INVENTORY)
+    assert [finding.level for finding in result.findings] == ["warning"]
+    assert [(finding.subject, finding.level) for finding in gate.narrow] == [(node, "unsafe") for node in refused]
+    assert not gate.shut
+
+
+def test_an_owner_who_types_the_passphrase_lets_the_node_go_down() -> None:
+    lowered = "levels: {boot-needs-passphrase: {level: warning, reason: WHY}}"
+    inventory = load(INVENTORY.path, f"{INVENTORY.path.read_text()}\n{lowered}\n".encode())
+    check_levels(inventory)
+    gate = Gate.of([CheckResult(comes_back, wrong(boot.PASSPHRASE("pve2", volumes=["system"])))], inventory)
+    assert (gate.narrow, len(gate.warnings)) == ((), 1)
 
 
 @pytest.mark.parametrize(("mode", "refused"), [("spare", []), ("once", ["unsafe"]), ("all", ["unsafe"])])

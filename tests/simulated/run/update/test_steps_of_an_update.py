@@ -36,7 +36,7 @@ class Update:
         run = SimpleNamespace(id=RUN, site=night.site, stage=night.stage, journal=journal, over="", time_left=None)
         run.observer, run.declared, run.asked = night.observer, night.inventory, SimpleNamespace(staging=Staging())
         run.found_by_test = take_with_retries(night.observer)
-        run.guard = SimpleNamespace(finishing=lambda node: nullcontext())
+        run.guard = SimpleNamespace(finishing=lambda node: nullcontext(), endangered=())
         self.rollout = Rollout(run, UpdateRecord())
         self.rollout.begin()
         night.stage.servicing.take_out(HOME)

@@ -45,6 +45,17 @@ def test_a_healthy_site_is_updated_and_the_record_has_the_new_versions(shop):
 
 
 @pytest.mark.usefixtures("in_process")
+def test_a_node_is_not_rebooted_if_its_new_packages_would_rename_a_nic():
+    renames = '    site.replace("card_name", lambda name, node, card: "enp3s0" if marked("updated", node) else name)\n'
+    with whole_run.place() as here:
+        shop = Shop(here, more=renames)
+        assert shop.type("update", "--", *TOUCH) != 0, shop.output
+        assert sorted(shop.states) == ["unproven", "waiting", "waiting"], shop.output
+        assert "enp3s0" in shop.output
+        assert not [event for event in here.truth if event["kind"] == "dead"]
+
+
+@pytest.mark.usefixtures("in_process")
 def test_an_update_takes_one_node_and_days_later_only_those_that_are_due(shop):
     (shop.here.folder / "updated-pve3").touch()
     assert shop.type("update", "--node", "pve1", "--wait", "1 min", "--", *TOUCH, healthy=True) == 0, shop.output
