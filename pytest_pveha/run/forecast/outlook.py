@@ -95,8 +95,12 @@ def outlook(
 
 
 def _storages(hardware: Hardware | None) -> set[str]:
-    """Return the storages of the guest's disks; none if its hardware couldn't be read."""
-    return {drive.storage for drive in hardware.drives if not drive.medium} if hardware else set()
+    """Return the storages of the guest's disks; none if its hardware couldn't be read.
+
+    No test guest can try a bind mount. The failover model has compared its folder on the nodes instead.
+    """
+    drives = hardware.drives if hardware else ()
+    return {drive.storage for drive in drives if not (drive.medium or drive.is_bind_mount)}
 
 
 def _networks_and_storages(hardware: Hardware | None) -> list[str]:

@@ -320,3 +320,11 @@ def test_the_small_room_is_survived_and_the_large_one_is_a_single_point() -> Non
     north, south = row(forecast, "room", "north"), row(forecast, "room", "south")
     assert (north.single_point, fates(north)) == (True, {"erp": "stops", "vpn": "stops"})
     assert (south.single_point, fates(south)) == (False, {"vpn": "restarts"})
+
+
+def test_a_bind_mount_is_no_storage_that_a_test_guest_must_try() -> None:
+    config = {"scsi0": "nas:disk", "mp0": "/mnt/documents,mp=/files,shared=1"}
+    site = Cluster([Vm("files", "n1")], replies={"/nodes/n1/qemu/100/config": config}).site()
+    line = outlook(ClusterState(site), {}, {}, RecoveryTimes())
+    assert list(line.disks) == [("vm:100", "nas")]
+    assert "/mnt/documents" in line.guests["vm:100"].why  # without SSH, we can't tell what the nodes have there
