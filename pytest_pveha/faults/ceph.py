@@ -403,6 +403,11 @@ class NooutSet(Fault):
     def reach(self) -> Reach:
         return Reach(frozenset(), costs_membership=False, ceph=CephLoss(flags=frozenset({"noout"})))
 
+    @property
+    def follows_heartbeat(self) -> bool:
+        """The flag must outlast the node's return, or Ceph would rebuild its OSDs' data."""
+        return False
+
     def preflight(self, observer: Observer) -> None:
         """Refuse if ``noout`` is already set, because our undo would unset somebody else's flag."""
         try:

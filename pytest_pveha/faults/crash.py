@@ -13,6 +13,7 @@ from pytest_pveha.errors import RuledOut, SiteError, Unreachable
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.news import BOOTS, CUT_OFF, FENCED, NODE_LOST, News
 from pytest_pveha.faults.prerequisites import Prerequisites, at_its_bmc
+from pytest_pveha.faults.process import serves_logins
 from pytest_pveha.faults.resets import (
     LAST_WORD,
     RESET_ITSELF,
@@ -275,6 +276,10 @@ class DaemonsFrozen(Fault):
     units: tuple[str, ...]
     pids: tuple[int, ...]
     """Their main processes."""
+
+    @property
+    def follows_heartbeat(self) -> bool:
+        return not any(map(serves_logins, self.units))
 
     @property
     def reach(self) -> Reach:

@@ -348,6 +348,14 @@ class Fault(ABC):
         """Whether HA may migrate running guests because of this fault. Otherwise healing undoes no migration."""
         return bool(self.reach.nodes or self.reach.guests.emptied) or self.effect is Effect.MOVE
 
+    @property
+    def follows_heartbeat(self) -> bool:
+        """Whether the nodes undo the fault five minutes after our last sign of life, and not only at its time limit.
+
+        That needs SSH logins on them during the fault. We don't know whether an extension's fault allows those.
+        """
+        return type(self).__module__.startswith("pytest_pveha.")
+
     def may_take_nics(self, nics: Collection[str]) -> bool:
         """Return whether a fault that takes cables may affect a bridge that goes over these NICs."""
         return True

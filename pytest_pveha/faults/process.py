@@ -29,6 +29,11 @@ def is_vital(unit: str) -> bool:
     return bare(unit) in ("corosync", "pve-cluster")
 
 
+def serves_logins(unit: str) -> bool:
+    """Return whether an SSH login may fail without this unit. Root's authorized keys are in /etc/pve."""
+    return bare(unit) in ("pve-cluster", "ssh", "sshd", "ssh.socket", "networking", "dbus", "systemd-logind")
+
+
 @dataclass(frozen=True, slots=True)
 class _ServiceFault(Fault):
     """A fault of one systemd unit. Its undo starts the unit."""
@@ -44,6 +49,10 @@ class _ServiceFault(Fault):
     unit: str
     pid: int
     """Its main process before the fault."""
+
+    @property
+    def follows_heartbeat(self) -> bool:
+        return not serves_logins(self.unit)
 
     def preflight(self, observer: Observer) -> None:
         """Refuse unless the unit runs, and is one that may be stopped."""

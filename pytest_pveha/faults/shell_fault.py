@@ -83,6 +83,11 @@ class ShellFault(Fault):
         """We don't know what its commands do."""
         return True
 
+    @property
+    def follows_heartbeat(self) -> bool:
+        """Its commands may keep us from logging in."""
+        return False
+
     def preflight(self, observer: Observer) -> None:
         """Refuse the fault unless the node can start each command, and is healthy now."""
         problem = self._unusable_command(observer)

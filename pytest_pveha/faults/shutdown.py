@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
@@ -16,12 +16,14 @@ from pytest_pveha.faults.fault import Act, Danger, DeadMan, Effect, Fault, Reach
 from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.news import BOOTS, POWER_LOST, News
 from pytest_pveha.faults.power import PowerCut
+from pytest_pveha.faults.power_commands import is_member
 from pytest_pveha.faults.prerequisites import Prerequisites, at_its_bmc
 from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes import system
+from pytest_pveha.handles.shell import all_of, quote
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.progress import STALLED, migrations
@@ -29,6 +31,9 @@ from pytest_pveha.observe.site_facts.boots import boot_time
 from pytest_pveha.observe.site_facts.identity import BMC
 from pytest_pveha.terms.refusals import ALREADY_DOWN, SITE_CHANGING, SITE_UNREADABLE, refusal
 from pytest_pveha.terms.tasks import MIGRATIONS
+
+_LONGEST_SHUTDOWN_MINUTES = 45
+"""How long an undo timer waits for a node that is still moving its guests away."""
 
 IN_SERVICE = frozenset({"online", "maintenance"})
 """HA's states of a node that is up. One that was emptied first is in maintenance before and after."""
@@ -135,8 +140,11 @@ class CleanPowerOff(_Shutdown):
         _ready(observer, self.node)
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
-        """Let two other nodes switch it on, as for a power cut."""
-        return PowerCut(self.node).dead_man(observer, kept)
+        """Let two other nodes wait until it has left the cluster, and then switch it on as after a power cut."""
+        switching_on = PowerCut(self.node).dead_man(observer, kept)
+        waiting = (all_of(is_member(self.node), quote("sleep", "60")),) * _LONGEST_SHUTDOWN_MINUTES
+        undos = tuple(replace(undo, script=(*waiting, *undo.script)) for undo in switching_on.undos)
+        return replace(switching_on, undos=undos)
 
     def inject(self, observer: Observer) -> None:
         observer.site.cluster.go_down(self.node, "shutdown", observer.site.clock.deadline(READ))

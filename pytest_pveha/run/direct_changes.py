@@ -70,7 +70,7 @@ CHANGING: Mapping[type, Mapping[str, ChangeRule]] = {
     },
     Units: {
         **dict.fromkeys(("start", "stop", "restart", "take_away", "give_back"), _UNIT),
-        **dict.fromkeys(("arm", "arm_for_good", "at_boots", "disarm"), ChangeRule()),
+        **dict.fromkeys(("arm", "arm_for_good", "renew", "at_boots", "disarm"), ChangeRule()),
     },
     Node: {"act": ChangeRule()},
     Disk: dict.fromkeys(("write", "overwrite", "found", "remove", "discard"), ChangeRule()),

@@ -167,6 +167,36 @@ def test_postponed_it_counts_anew_and_still_fires(place: Place) -> None:
     nothing_left(place)
 
 
+@pytest.mark.parametrize("outlives_reboot", [False, True])
+def test_renewed_it_waits_and_fires_when_the_renewals_end(place: Place, outlives_reboot: bool) -> None:
+    """A timer that doesn't exist hinders no other, and a renewal revives none that was disarmed."""
+    wait = 4 * SOON
+    tags = [f"pveha-{RUN}-gone", TAG]
+    place.dead_men.arm(FAULT, undo(outlives_reboot=outlives_reboot), wait)
+    for _ in range(5):
+        place.pause(SOON)
+        renewed = place.moment()
+        place.node.units.renew(tags, place.deadline())
+    assert not place.undone()
+    assert place.comes(place.undone, within=wait + LATE)
+    _, high = acted_between(place)
+    assert high >= renewed + wait
+    place.node.units.renew(tags, place.deadline())
+    nothing_left(place)
+
+
+@pytest.mark.parametrize("outlives_reboot", [False, True])
+def test_lengthened_it_waits_for_its_new_time(place: Place, outlives_reboot: bool) -> None:
+    wait = 5 * SOON
+    armed = place.dead_men.arm(FAULT, undo(outlives_reboot=outlives_reboot), 3 * SOON)
+    lengthened = place.moment()
+    place.dead_men.lengthen(FAULT, armed, wait)
+    assert place.comes(place.undone, within=wait + LATE)
+    _, high = acted_between(place)
+    assert high >= lengthened + wait
+    nothing_left(place)
+
+
 def test_one_that_outlives_a_restart_counts_anew(place: Place) -> None:
     """After a power cut it is armed again, waits its whole time, acts, and can be cleared away."""
     wait = 3 * SOON

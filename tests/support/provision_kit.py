@@ -61,7 +61,7 @@ class _WorldClock(ManualClock):
         self._gate.park(max(0, mono - self.now().mono) / SECOND)
 
     def spawn(self, name: str, body: Callable[[], None]) -> Any:
-        if name != "change-timers":  # it never ends
+        if name != "heartbeat":  # it never ends
             body()
         return SimpleNamespace(join=lambda: None, wake=lambda: None)
 

@@ -22,7 +22,7 @@ from pytest_pveha.handles.fence_path import NO_SUCH_TOOL
 from pytest_pveha.handles.node import UPTIME, Node, uptime_of
 from pytest_pveha.handles.nodes.leftovers import LASTING
 from pytest_pveha.handles.nodes.units import acted_for_good
-from pytest_pveha.handles.shell import into, quote
+from pytest_pveha.handles.shell import into, one_of, quote
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.operator_questions import OperatorAnswer, Question
 from pytest_pveha.observe.second_try import Tolerate
@@ -321,7 +321,9 @@ class DeadMen:
     def _script(self, fault: str, undo: Undo) -> str:
         """Return the dead-man's shell script, which writes the node's uptime to a file and then undoes the fault."""
         fired_path = f"{self.base_path(fault)}.fired"
-        lines = ["#!/bin/sh", into(quote(*UPTIME), fired_path), *undo.script, quote("sync", fired_path)]
+        # a renewed timer may fire again, but the first time decides whether it has spoiled the test
+        note_time = one_of(quote("test", "-s", fired_path), into(quote(*UPTIME), fired_path))
+        lines = ["#!/bin/sh", note_time, *undo.script, quote("sync", fired_path)]
         if undo.outlives_reboot:
             lines.append(acted_for_good(self.tag(fault)))  # the timer must not fire again after a later reboot
         return "\n".join(lines) + "\n"
@@ -368,7 +370,7 @@ class DeadMen:
             raise _OutOfReach(str(error)) from None
 
     def postpone(self, fault: str, armed: Armed) -> None:
-        """Restart the fault's timers. Only timers that outlive a reboot allow this: a stopped transient one is gone.
+        """Restart the fault's timers.
 
         Raises:
             SiteError: a dead-man may still fire at its old time.
@@ -377,6 +379,19 @@ class DeadMen:
             raise SiteError(f"{', '.join(lost)} may be down, so the undo timers of {fault} keep their time")
         for name in armed.nodes:
             self._site.nodes[name].units.restart(f"{self.tag(fault)}.timer", self._deadline())
+
+    def lengthen(self, fault: str, armed: Armed, seconds: float) -> None:
+        """Replace the fault's timers, one node at a time, with timers of ``seconds``. Nodes that are down are skipped.
+
+        Raises:
+            PreflightRefused: a node may still have its old timer, or none.
+        """
+        for name in sorted(set(armed.nodes) - self._site.cluster.shunned):
+            try:
+                self.withdraw(fault, name)
+                self._start_timer(self._site.nodes[name], fault, seconds, outlives_reboot=armed.outlives_reboot)
+            except SiteError as error:
+                raise refusal(NO_UNDO, f"the undo timer of {fault} on {name} can't wait longer: {error}") from error
 
     def disarm(self, fault: str, nodes: tuple[str, ...] | None = None) -> list[Fired]:
         """Stop the fault's undo timers on ``nodes``, by default on all nodes. Return the timers that had fired.

@@ -22,6 +22,7 @@ from pytest_pveha.errors import (
 from pytest_pveha.faults.fault import Danger, Fault, Reach, planned
 from pytest_pveha.faults.safety.dead_man import GRACE, Armed, DeadMen, Fired
 from pytest_pveha.faults.safety.heal_fault import HEAL_PATIENCE, heal, record_fired
+from pytest_pveha.faults.safety.heartbeat import LOST_AFTER, Heartbeat
 from pytest_pveha.faults.safety.sentinel import Sentinel
 from pytest_pveha.logbook.kinds import (
     SWITCHED_POWER,
@@ -76,6 +77,14 @@ class _TimeLimit:
     """When the dead-men's timers started (mono ns)."""
 
 
+class _Renewed(NamedTuple):
+    """The undo timers of a fault that follows the heartbeat."""
+
+    armed: Armed
+    limit: float
+    """Seconds after which they act although this process lives."""
+
+
 class _PendingHeal(NamedTuple):
     """A fault whose ``with`` has ended, but whose heal isn't confirmed yet."""
 
@@ -93,6 +102,9 @@ class FaultSession:
         self._register = register
         self._dead_men = dead_men
         self._sentinel = Sentinel(observer.site, register.stop_asked, observer.tolerate)
+        self._heartbeat = Heartbeat(observer)
+        self._renewed: dict[str, _Renewed] = {}
+        """Name of a fault that isn't healed yet → its timers, if the heartbeat renews them."""
         self._next_disarm_try: Deadline | None = None
         """When to try again to stop the undo timers that healed faults have left on nodes."""
         self._time_limits: dict[str, _TimeLimit] = {}
@@ -111,6 +123,7 @@ class FaultSession:
     def close(self) -> None:
         """Stop monitoring the cluster, at the end of the test."""
         self._observer.remove_listener(self._check_view)
+        self._heartbeat.close()
 
     @property
     def active_faults(self) -> tuple[Reach, ...]:
@@ -131,8 +144,8 @@ class FaultSession:
     ) -> Iterator[None]:
         """Inject the fault, and heal it at the end of the block, however the block ends.
 
-        Dead-men are timers on the nodes that undo the fault if this process dies. The sentinel checks each poll of the
-        cluster for losses that the fault wasn't meant to cause.
+        Dead-men are timers on the nodes that undo the fault if this process dies, or overruns the fault's time. The
+        sentinel checks each poll of the cluster for losses that the fault wasn't meant to cause.
 
         Args:
             at_most: seconds that the fault may last; ``grace`` seconds later the dead-men fire. The time restarts
@@ -159,6 +172,12 @@ class FaultSession:
         fired: list[Fired] = []
         plan = _make_plan(fault, name, observer, trial=trial, unattended=unattended)
         self._preflight(fault)
+        limit = undone_by or at_most + grace
+        seconds = limit
+        if fault.follows_heartbeat:
+            seconds = min(limit, LOST_AFTER)
+        else:
+            self._lengthen_timers()
 
         # the undo is on disk before anything changes
         is_first = not self.touched
@@ -173,7 +192,10 @@ class FaultSession:
         armed: Armed | None = None
         try:
             self._disarm_leftovers(observer.site.nodes.names)
-            armed = _arm(fault, name, plan, observer, self._dead_men, undone_by or at_most + grace)
+            armed = _arm(fault, name, plan, observer, self._dead_men, seconds)
+            if armed.nodes and seconds < limit:
+                self._renewed[name] = _Renewed(armed, limit)
+                self._keep_renewing(name)
             FaultArm(name, armed.nodes, armed.seconds, armed.outlives_reboot).write_to(observer.write)
             _warn_of_few_dead_men(fault, name, observer, armed)
             self._start_monitoring(fault, name, armed, at_most, grace, trial=trial)
@@ -216,15 +238,35 @@ class FaultSession:
         self._sentinel.learn(observer.look(), guests)
         heed_interrupt(observer.site.clock)
 
+    def _keep_renewing(self, name: str) -> None:
+        """Renew the fault's undo timers for its whole time limit from now on, if it follows the heartbeat."""
+        if renewed := self._renewed.get(name):
+            self._heartbeat.keep(self._dead_men.tag(name), renewed.armed.nodes, renewed.limit)
+
+    def _stop_renewing(self, name: str, *, is_healed: bool) -> None:
+        """Leave a fault that we couldn't heal to the nodes. A healed one's leftover timers mustn't undo another."""
+        renewed = self._renewed.pop(name, None)
+        if renewed is None:
+            return
+        leftovers = self._dead_men.nodes_still_armed.intersection(renewed.armed.nodes)
+        if is_healed and leftovers and renewed.armed.outlives_reboot:
+            self._heartbeat.keep(self._dead_men.tag(name), sorted(leftovers))
+        else:
+            self._heartbeat.release(self._dead_men.tag(name))
+
+    def _lengthen_timers(self) -> None:
+        """Let the timers of the active faults wait for their whole limit, because we may be unable to renew them."""
+        for name, renewed in self._renewed.items():
+            self._dead_men.lengthen(name, renewed.armed, renewed.limit)
+
     def _start_monitoring(
         self, fault: Fault, name: str, armed: Armed, at_most: float, grace: float, *, trial: bool
     ) -> None:
         """Start the fault's time limit, and check each poll for losses that the fault isn't meant to cause.
 
-        The limit can be extended later only if the undo timers can be restarted, or if there are none. A short trial of
+        The limit can be extended later only if the undo timers outlive a reboot, or if there are none. A short trial of
         a fault is never extended. A background fault, such as a load, takes nothing away, so the sentinel ignores it.
         """
-        # Only timers that outlive a reboot can be restarted. The others are transient, and vanish when stopped.
         can_postpone = armed.outlives_reboot or not armed.nodes
         if can_postpone and not trial:
             self._time_limits[name] = _TimeLimit(armed, at_most, self._observer.site.clock.now().mono)
@@ -268,6 +310,7 @@ class FaultSession:
             raise
         finally:
             fired_for_older_faults = self._finish_heals()
+            self._stop_renewing(name, is_healed=name not in self.unhealed)
         return fired + fired_for_older_faults
 
     def _update_monitoring(self) -> None:
@@ -309,6 +352,7 @@ class FaultSession:
             limit.since = now
             with self._observer.tolerating(f"{name} ends as declared, before its undo timers act", SiteError):
                 self._dead_men.postpone(name, limit.armed)
+                self._keep_renewing(name)
                 self._sentinel.prolong(name, now + round(limit.at_most * SECOND))
 
     def _disarm_leftovers(self, nodes: Iterable[str]) -> None:

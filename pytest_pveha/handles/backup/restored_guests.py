@@ -211,23 +211,32 @@ def dead_man(sid: str, node: str, tag: str, user: str, since: int) -> tuple[Shel
     """Return the shell lines by which the node destroys the copy itself if no run does.
 
     They act only if our restore's task is listed, and the guest is either a stub locked by a restore or a copy with our
-    tag. While a restore runs, PVE's own lock blocks them. Volumes that a killed restore left stay for ``pveha heal``.
+    tag. While the restore runs, or if the copy can't be destroyed yet, they restart the undo timer and end the script.
+    Volumes that a killed restore left stay for ``pveha heal``.
     """
     number, tool = GuestId.of(sid).number, _tool(sid)
     conf = config_file(sid, node)
-    list_restores = quote(
-        "pvenode", "task", "list", "--source", "all", "--vmid", number, "--typefilter", _restore_task_type(sid),
-        "--since", str(since), "--output-format", "json",
-    )  # fmt: skip
-    is_our_restore = piped(list_restores, quote("grep", "-qF", _end_of_upid(sid, user)))
+
+    def is_listed(source: str) -> ShellLine:
+        list_restores = quote(
+            "pvenode", "task", "list", "--source", source, "--vmid", number, "--typefilter", _restore_task_type(sid),
+            "--since", str(since), "--output-format", "json",
+        )  # fmt: skip
+        return piped(list_restores, quote("grep", "-qF", _end_of_upid(sid, user)))
+
+    is_our_restore = is_listed("all")
+    try_later = (quote("systemctl", "restart", f"{tag}.timer"), quote("exit", "0"))
     # drop the lines ``unusedN`` first: they may name volumes that aren't ours, which ``destroy`` would free
     destroy = (quote(*_delete_keys_command(UNUSED, conf)), quote(tool, "destroy", number))
     stop = ignoring_errors(quote(tool, "stop", number))
     is_locked, is_tagged = (quote("grep", "-qs", text, conf) for text in ("^lock: create", f"^tags:.*{tag}"))
     return (
+        all_of(is_listed("active"), *try_later),
         all_of(is_locked, is_our_restore, quote(tool, "unlock", number), *destroy),
         all_of(is_tagged, is_our_restore, stop),
         all_of(is_tagged, is_our_restore, *destroy),
+        all_of(is_locked, is_our_restore, *try_later),
+        all_of(is_tagged, is_our_restore, *try_later),
     )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
@@ -37,6 +38,8 @@ _BEFORE_NETWORK = (
     "Before=network-pre.target network-online.target corosync.service\n"
 )
 """The place of a firewall in the boot (systemd.special(7), network-pre.target). nftables.service flushes all rules."""
+_NOT_LOADED = 5
+"""The exit status of ``systemctl`` for a unit that doesn't exist (seen)."""
 _ACCURACY = "AccuracySec=100ms"
 """Without this setting a timer may be a minute late (systemd.timer(5), seen)."""
 
@@ -203,6 +206,13 @@ class Units:
             quote("sync", WANTS),
         )
         self._act(deadline, line)
+
+    def renew(self, tags: Iterable[str], deadline: Deadline) -> None:
+        """Let these timers count anew. One that was disarmed stays so, and one that a reboot has ended is no error."""
+        line = quote("systemctl", "try-restart", *(f"{tag}.timer" for tag in tags))
+        result = self._ask(deadline, line)
+        if result.exit_status not in (0, _NOT_LOADED):
+            raise ProtocolError(f"node {self._name}: `{line}` ended with status {result.exit_status}")
 
     def at_boots(self, tag: str, script: str, deadline: Deadline) -> None:
         """Make the node run that script at each boot, before its network is up."""

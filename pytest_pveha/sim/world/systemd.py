@@ -214,6 +214,17 @@ class Systemd:
         self._collect(node, unit)
         return done
 
+    def try_restart(self, node: Node, name: str) -> None:
+        """Let an active timer count anew. A transient one stays loaded (seen with systemd 257)."""
+        unit = self._need(node, "try-restart", name)
+        if not unit.is_timer:
+            raise UnitTrouble(f"try-restart is played only for timers here, not for {name}")
+        if unit.active != "active":
+            return
+        if unit.event is not None:
+            unit.event.cancel()
+        self._wait(node, unit)
+
     def kill(self, node: Node, name: str, signal: str) -> None:
         """Send the unit's main process a signal."""
         if (daemon := self.daemon(node, name)) is not None:

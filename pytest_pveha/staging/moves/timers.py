@@ -7,25 +7,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from pytest_pveha.clock import Task
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.faults.safety.dead_man import DeadMen
+from pytest_pveha.faults.safety.heartbeat import LOST_AFTER, Heartbeat
 from pytest_pveha.handles.nodes.leftovers import LASTING
 from pytest_pveha.handles.shell import ShellLine, all_of, one_of, piped, quote
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.moves.changes import Change, Moved, Stopped, command
 from pytest_pveha.staging.moves.held_settings import Held
 from pytest_pveha.terms.startup import start_delay, start_order
-
-LOST_AFTER = 300.0
-"""Seconds without a sign of the runner after which a node acts."""
-
-RENEWAL = 60.0
-"""Seconds between two such signs."""
-
-ANSWERS = 5.0
-"""Seconds that a node gets for a renewal. One that is down begins its time anew when it boots."""
 
 Script = tuple[ShellLine, ...]
 
@@ -37,8 +28,7 @@ class Timers:
         """``armed`` are the changes for which an earlier process has armed the nodes."""
         self._observer, self._site, self._dead_men = observer, observer.site, dead_men
         self._scripts = self._scripts_for(armed)
-        self._renewing: Task | None = None
-        self._paused = True
+        self._heartbeat = Heartbeat(observer)
 
     def cover(self, changes: Sequence[Change]) -> list[str]:
         """Arm, replace or remove the nodes' timers, so that they would undo just these changes. Return problems."""
@@ -70,31 +60,12 @@ class Timers:
 
     def keep_waiting(self) -> None:
         """Renew the timers in the background, until ``close``."""
-        if self._scripts and self._renewing is None:
-            self._paused = False
-            self._renewing = self._site.clock.spawn("change-timers", self._renew)
+        if self._scripts:
+            self._heartbeat.keep(self._dead_men.tag(LASTING), self._scripts, at_once=True)
 
     def close(self) -> None:
         """Stop renewing the timers, so that the nodes undo what is still open."""
-        task, self._renewing, self._paused = self._renewing, None, True
-        if task is not None:
-            task.wake()
-            task.join()
-
-    def _renew(self) -> None:
-        """Restart each node's timer every ``RENEWAL`` seconds until ``close``, so that none fires while we live."""
-        clock = self._site.clock
-        while True:
-            for node in self._site.nodes.named(self._scripts):
-                try:
-                    node.units.restart(self._timer, clock.deadline(ANSWERS))
-                except SiteError as error:
-                    if node.name not in self._site.cluster.shunned:  # otherwise a fault of ours has taken it away
-                        self._observer.tolerate(f"the timer on {node.name} wasn't renewed", error)
-            if not self._paused:
-                clock.sleep(RENEWAL)
-            if self._paused:
-                return
+        self._heartbeat.close()
 
     @property
     def _timer(self) -> str:

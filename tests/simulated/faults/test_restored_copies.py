@@ -178,6 +178,21 @@ def test_only_the_disks_of_a_killed_restore_are_freed(guest: Guest, dead_man: bo
     assert lab.volumes.keys() == planted
 
 
+@pytest.mark.parametrize("guest", [VM, CT])
+def test_an_undo_timer_waits_for_a_restore_that_still_runs(guest: Guest) -> None:
+    lab = Lab()
+    fault = lab.restore(guest, 5)
+    script = "\n".join(fault.dead_man(lab.observer, "").undos[0].script)
+    files = lab.world.files["pve1"]
+    files.write(f"/etc/systemd/system/{TAG}.timer", "[Timer]\nOnActiveSec=300\nAccuracySec=100ms\n")
+    files.write(f"/etc/systemd/system/{TAG}.service", "[Service]\nType=oneshot\nExecStart=/bin/sh /var/lib/undo\n")
+    files.write("/var/lib/undo", script)
+    told(lab.gate, "sh /var/lib/undo", "pve1")
+    assert 9000 in lab.world.guests
+    lab.gate.play(360)
+    assert 9000 not in lab.world.guests
+
+
 @pytest.mark.parametrize("corrupt", [False, True])
 def test_a_name_that_is_used_again_is_not_freed(corrupt: bool) -> None:
     """Once our disk is gone, with the copy or by the failed restore, another cluster may create one of that name."""

@@ -20,6 +20,7 @@ from pytest_pveha.faults.process import ServiceRestarted
 from pytest_pveha.faults.safety import heal_fault
 from pytest_pveha.faults.safety.dead_man import Armed, DeadMen, Fired
 from pytest_pveha.faults.safety.heal_fault import HEAL_PATIENCE, HEAL_WITHIN
+from pytest_pveha.faults.safety.heartbeat import Heartbeat
 from pytest_pveha.faults.safety.session import DISARM_RETRY, POSTPONE_INTERVAL, FaultSession
 from pytest_pveha.observe.answer import cant_tell, no, yes
 from pytest_pveha.observe.progress import STALLED
@@ -64,6 +65,7 @@ class Bench:
         dead_men = fake(
             DeadMen,
             base_path="/kept",
+            tag=lambda fault: fault,
             plan=lambda fault: self._step("plan", fault, []),
             arm=lambda fault: self._step("arm", fault, self.armed),
             postpone=lambda fault: self._step("postpone", fault, None),
@@ -71,6 +73,14 @@ class Bench:
             retry_disarming=lambda nodes: self._step("retry", " ".join(nodes), {}),
             nodes_still_armed=property(lambda _: self.still_armed),
         )
+        self.renewed: dict[str, tuple[str, ...]] = {}
+        heartbeat = fake(
+            Heartbeat,
+            keep=lambda tag, nodes: self.renewed.update({tag: tuple(nodes)}),
+            release=lambda tag: self.renewed.update({tag: ()}),
+            close=None,
+        )
+        monkeypatch.setattr("pytest_pveha.faults.safety.session.Heartbeat", lambda observer: heartbeat)
         register = SimpleNamespace(opened=lambda: self._step("register", "", None), stop_asked=lambda: self.stop)
         self.session = FaultSession(self.observer, register, dead_men)
 
@@ -216,6 +226,14 @@ def test_only_progress_extends_a_fault_and_only_with_its_timers(
         bench.look_after(599 if is_extended else 599 - after)
         with pytest.raises(StopAsked):
             bench.look_after(1)
+
+
+@pytest.mark.parametrize("still_armed", [(), ("n3",)])
+def test_timers_are_renewed_until_they_are_disarmed(bench: Bench, still_armed: tuple[str, ...]) -> None:
+    with bench.injected(POWER):
+        assert bench.renewed == {POWER.kind: ("n2", "n3")}
+        bench.still_armed = frozenset(still_armed)
+    assert bench.renewed == {POWER.kind: still_armed}
 
 
 def test_each_of_two_faults_is_extended_in_its_own_time(bench: Bench) -> None:

@@ -92,6 +92,10 @@ def _restart(facts: NodeFacts, names: list[str]) -> Result:
     return Result(until=stopped.until, then=lambda: _start(facts, names))
 
 
+def _try_restart(facts: NodeFacts, names: list[str]) -> Result:
+    return _each(_named(names), lambda name: facts.world.systemd.try_restart(facts.node, name))
+
+
 def _plays(facts: NodeFacts, name: str) -> bool:
     return facts.world.systemd.daemon(facts.node, name) is not None
 
@@ -345,6 +349,7 @@ _ACTS: dict[str, Callable[[NodeFacts, list[str]], Result]] = {
     "start": _start,
     "stop": _stop,
     "restart": _restart,
+    "try-restart": _try_restart,
     "kill": _kill,
     "enable": _enable,
     "disable": _disable,

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.faults.safety.heartbeat import LOST_AFTER
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.site import Site
 from pytest_pveha.run.evacuations import Evacuations
 from pytest_pveha.staging.moves import vm_restart
 from pytest_pveha.staging.moves.held_settings import Held, hold
-from pytest_pveha.staging.moves.timers import LOST_AFTER
 from pytest_pveha.terms.finding import carried_by
 from pytest_pveha.terms.refusals import NOT_SHUT_DOWN
 from tests.simulated.staging.moves.night_kit import HOME, Night

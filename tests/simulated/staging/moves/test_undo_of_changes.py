@@ -3,13 +3,13 @@
 import pytest
 
 from pytest_pveha.errors import HealFailed, PreflightRefused
+from pytest_pveha.faults.safety.heartbeat import LOST_AFTER
 from pytest_pveha.faults.safety.runs_on_nodes import remembered
 from pytest_pveha.logbook.kinds import StageLine
 from pytest_pveha.sim.servers import storage_facts
 from pytest_pveha.sim.servers.commands import new_guests
 from pytest_pveha.staging.moves.changes import Created
 from pytest_pveha.staging.moves.held_settings import Held
-from pytest_pveha.staging.moves.timers import LOST_AFTER
 from pytest_pveha.staging.moves.undo import require_undone
 from pytest_pveha.terms.finding import carried_by
 from tests.simulated.staging.moves.night_kit import HOME, TEST_GUEST, Night, guest, local
@@ -220,7 +220,7 @@ def test_a_living_runner_renews_the_timers_until_it_lets_go():
     night.empty()
     night.alive = False
     night.sim.after(3 * LOST_AFTER, night.changes.timers.close)
-    night.changes.timers._renew()
+    night.changes.timers._heartbeat._beat(0.0)
     assert night.where(112) is None
     night.gate.play(LOST_AFTER + 5)
     assert night.where(112) == HOME
