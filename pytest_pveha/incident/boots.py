@@ -149,7 +149,7 @@ class NodeLogs:
     read_at: float = -inf
     """When the nodes themselves were asked. A quiet journal is complete until then."""
     undated: list[str] = field(default_factory=list)
-    """Bad lines that have no readable date."""
+    """Bad lines that have no readable date or program."""
     cut: int = 0
     """How many lines a pager has cut at the edge of its window."""
 

@@ -13,7 +13,7 @@ import zipfile
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack
-from functools import lru_cache, partial
+from functools import lru_cache
 from itertools import islice, pairwise
 from pathlib import Path
 from typing import Any
@@ -32,6 +32,28 @@ _ENDINGS = ("gone-down", "watchdog-expired", "daemon-ended")
 _ORDER_SAMPLE = 300
 """How many entries tell in which order a file is."""
 _MOSTLY = 0.8
+LARGEST_GIB = 2
+"""The most that is read of one file, after unpacking it."""
+
+
+class _SizeLimit:
+    """Refuses a file that is too large: at once, or while reading if it is packed or a pipe."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._left = LARGEST_GIB * 2**30
+        if path.stat().st_size > self._left:
+            raise self._refusal()
+
+    def lines(self, text: io.TextIOWrapper) -> Iterator[str]:
+        while line := text.readline(LONGEST):
+            self._left -= len(line)
+            if self._left < 0:
+                raise self._refusal()
+            yield line
+
+    def _refusal(self) -> UsageError:
+        return UsageError(f"{self._path}: has more than {LARGEST_GIB} GiB; export a shorter time: {_EXPORT}")
 
 
 def read_files(paths: Sequence[Path], now: float) -> NodeLogs:
@@ -43,8 +65,9 @@ def read_files(paths: Sequence[Path], now: float) -> NodeLogs:
     for path in paths:
         parser, parts_before = Parser(now), len(parts)
         try:
+            limit = _SizeLimit(path)
             for name, text in _texts(path):
-                lines = iter(partial(text.readline, LONGEST), "")
+                lines = limit.lines(text)
                 for part in _boots(_refuse_reversed(parser.entries(lines), path), name.partition(".")[0]):
                     parts.append(part)  # a damaged file keeps what was read
         except _DAMAGED as error:
@@ -53,8 +76,10 @@ def read_files(paths: Sequence[Path], now: float) -> NodeLogs:
                 raise UsageError(f"{path}: cannot be read: {why}") from None
             notes.append(f"{path.name} is damaged, so only its beginning was read: {why}.")
         if len(parts) == parts_before:
-            raise UsageError(f"{path}: has no log line with a date that can be read; type on each node: {_EXPORT}")
-        # bad news whose date can't be read
+            raise UsageError(
+                f"{path}: has no log line whose date and program can be read; type on each node: {_EXPORT}"
+            )
+        # bad news whose date or program can't be read
         undated += [text for kind, text in parser.without_date.items() if kind in LISTED]
         cut_by_pager += parser.cut
         notes += _parser_notes(parser, path)

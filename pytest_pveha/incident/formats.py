@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from pytest_pveha.incident.patterns import MARK, UNITS, UPTIME, recognise
+from pytest_pveha.incident.patterns import MARK, UNITS, UPTIME, possible_kinds, recognise
 
 LONGEST = 1 << 18
 """Characters that are read at a time. A longer entry is skipped."""
@@ -29,7 +29,8 @@ _SHORT = re.compile(
     r"(?P<indent>[\s>|`]*)(?:(?P<epoch>\d{9,10}\.\d+)|"
     r"(?:(?:[^\W\d]+ )?(?P<date>\d{4}-\d\d-\d\d)[T ]|(?P<month>[^\W\d]{3,5})\.?\s+(?P<day>\d\d?)\s+)"
     r"(?P<minute>\d\d:\d\d):(?P<second>\d\d(?:\.\d+)?)(?P<zone>Z| ?[+-]\d\d:?(?:\d\d)?| [A-Z]{3,5}(?= [^\s:]+ \S+:))?)"
-    r"\s+(?:(?P<host>[\w.-]+)\s+(?:[a-z0-9]+\.[a-z]+ )?)?(?P<unit>[^\s\[:]+)(?:\[\d+\])?:\s?(?P<text>.*)"
+    r"\s+(?:(?P<host>[\w.-]+)\s+(?:[a-z0-9]+\.[a-z]+ )?)?(?P<unit>[^\s\[:']+)(?P<pid>\[\d+\])?:"
+    r"\s?(?P<text>.*)"
 )
 _DMESG = re.compile(r"[\s>|]{0,12}\[\w+ (\w+) +(\d\d?) (\d\d:\d\d:\d\d) (\d{4})\] (.*)")
 """As ``dmesg -T`` prints it."""
@@ -41,6 +42,8 @@ _BRACKETED = re.compile(r"<[^<>]*>$")
 """The end of a whole line, such as ``<TASK>`` in a call trace."""
 _MOST_SEARCHED = 10_000
 """How many unreadable lines are searched for bad news. The file may be no log at all."""
+_SEARCHED = 300
+"""How many characters of such a line are searched."""
 _COLOUR = re.compile(r"\x1b\[[0-9;:]*m|[\0\x1e\ufeff]")
 _WRITERS = {"init.scope": "systemd", "pve-cluster.service": "pmxcfs", "chrony.service": "chronyd"}
 """``-o with-unit`` names units instead of programs."""
@@ -71,7 +74,7 @@ class Parser:
         self.undated = False
         """Whether a line lacked its time zone or its year."""
         self.without_date: dict[str, str] = {}
-        """The first line of each known kind among those that have no readable date."""
+        """The first line of each known kind among those that have no readable date or program."""
         self._cut_widths = Counter[int]()
         """The lengths of the lines that end in ``>``, which the pager less puts at the edge of its window."""
         self._earlier_boot = ""
@@ -110,7 +113,7 @@ class Parser:
         self._unfinished_json, self._earlier_boot = [], ""
 
     def _short_entry(self, line: str, short: re.Match[str], marked_boot: str | None) -> LogEntry | None:
-        """Return the entry of a line in journalctl's short format; None if it continues a message, or has a bad date.
+        """Return the entry of a line in journalctl's short format; None if it continues a message, or can't be read.
 
         ``marked_boot`` is the id in a "-- Boot --" line just before it: empty if that has none, None without such a
         line.
@@ -122,6 +125,12 @@ class Parser:
             return None
         unit = _WRITERS.get(short["unit"]) or short["unit"].removesuffix(".service")
         text = short["text"].replace("\xa0", " ")
+        if unit not in UNITS and not short["pid"]:
+            # what looks like a host and a program may be the first words of a message, as in "fencing: acknowledged"
+            after_time = short.string[short.end("zone" if short["zone"] else "second") :] if short["second"] else line
+            if possible_kinds(after_time[:_SEARCHED]):
+                self._skip(line)
+                return None
         if text.rstrip().endswith(">") and not _BRACKETED.search(text.rstrip()):  # a pager may have cut the line
             self._cut_widths[len(line.rstrip())] += 1
         return LogEntry(at, short["host"] or "", marked_boot or "", marked_boot is not None, unit, text)
@@ -134,7 +143,7 @@ class Parser:
         self.unread += 1
         if self.unread > _MOST_SEARCHED:
             return
-        unit, text = "kernel", line[:300].strip()
+        unit, text = "kernel", line[:_SEARCHED].strip()
         if "journalctl" in text:
             chosen = _EARLIER_BOOT.search(text)
             self._earlier_boot = f"-b {chosen[1]}" if chosen else ""
@@ -143,6 +152,9 @@ class Parser:
             unit, text = writer[1], text[writer.end() - 1 :]
         if known := recognise(unit, UPTIME.sub("", text, count=1)):
             self.without_date.setdefault(known.kind, known.text)
+        elif unit == "kernel":  # it names no program that we know
+            for kind in possible_kinds(text):
+                self.without_date.setdefault(kind, text)
 
     def _moment(self, short: re.Match[str]) -> float | None:
         """Return a plain line's time in epoch seconds. An impossible date gives None, and counts as unread."""

@@ -203,6 +203,8 @@ _SIGNS = (
         ("pvestatd",),
         r"^storage '[^']+' is not online|^(?:unable to|could not) activate storage '",
     ),
+    # systemd 254 and later, journald-server.c; a busy node writes one now and then
+    Headline("memory-pressure", "it was short of memory", ("systemd-journald",), r"^Under memory pressure", at_least=3),
     Headline("vm-silent", "a VM's process didn't respond", ("pvestatd",), r"^VM \d+ qmp command failed .*timeout"),
 )
 """Bad news that only this command reads. A line of these kinds doesn't count as one of ``observe.logs.news``."""
@@ -367,6 +369,21 @@ def recognise(unit: str, text: str) -> KnownLine | None:
                 about = (_sid("".join(about)),)
             return KnownLine(kind.name, about, text)
     return None
+
+
+_TELLING = {*_RING, *_CRM, *_LRM, *_MUX, *_KERNEL, "pmxcfs"}
+"""The programs whose words tell of an outage even without their name."""
+_ANYWHERE = {
+    kind.name: re.compile(re.sub(r"(?<!\[)\^", "", kind.words))  # without the anchors at a message's start
+    for kind in KINDS.values()
+    if not _TELLING.isdisjoint(kind.units)
+}
+
+
+@lru_cache(maxsize=4096)
+def possible_kinds(line: str) -> tuple[str, ...]:
+    """Return the kinds of which a line may be, if it lacks its program's name, and we can't tell where that ended."""
+    return tuple(name for name, pattern in _ANYWHERE.items() if pattern.search(line))
 
 
 def meaning(kind: str, about: tuple[str, ...]) -> str:

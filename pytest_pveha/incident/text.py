@@ -119,7 +119,7 @@ def sources(result: Incident) -> Iterator[str]:
 def notes(result: Incident) -> list[str]:
     """Return what limits the result."""
     missing = [f"The journal of {node} is missing: {why}." for node, why in result.journals.missing.items()]
-    undated = [f"This line shows trouble, but has no date that can be read: {line}" for line in result.journals.undated]
+    undated = [f"This line shows trouble, but lacks its date or program: {line}" for line in result.journals.undated]
     return list(dict.fromkeys([*undated, *missing, *result.journals.notes, *_open_questions(result)]))
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import json
 import re
 from collections.abc import Callable, Sequence
@@ -12,7 +13,8 @@ from random import Random
 import pytest
 
 from pytest_pveha.cli import main
-from pytest_pveha.incident import page, stored, text
+from pytest_pveha.errors import UsageError
+from pytest_pveha.incident import files, page, stored, text
 from pytest_pveha.incident.files import read_files
 from pytest_pveha.incident.outages import Incident, examine
 from tests.simulated.cli.incident.incident_kit import NOW, STAMPS, Row, at, exported, night, part
@@ -53,6 +55,39 @@ def paste(tmp_path: Path) -> Paste:
         return result
 
     return examined
+
+
+@pytest.mark.parametrize("host", ["", "hv2 "])
+@pytest.mark.parametrize(
+    "message",
+    [
+        "node 'hv1': state changed from 'unknown' => 'fence'",
+        "service 'vm:210': state changed from 'started' to 'fence'",
+        "fencing: acknowledged - got agent lock for node 'hv1'",
+        "recover service 'vm:210' from fenced node 'hv1' to node 'hv2'",
+        "client watchdog expired - disable watchdog updates",
+        "[status] notice: node lost quorum",
+        "Out of memory: Killed process 9 (kvm)",
+    ],
+)
+def test_a_bad_line_without_its_program_gets_no_all_clear(host: str, message: str, paste: Paste) -> None:
+    result = paste(CRON, f"Dec 12 02:31:00 {host}{message}", LATER)
+    assert (result.verdict, list(result.journals.boots)) == ("unknown", ["hv1"])
+
+
+def test_memory_pressure_before_an_outage_is_quoted(paste: Paste) -> None:
+    pressure = "02:31:00 systemd-journald: Under memory pressure, flushing caches."
+    assert paste(CRON, pressure, LATER).verdict == "ok"
+    assert "short of memory" in "\n".join(text.terminal(paste(CRON, pressure, BOOT)))
+
+
+@pytest.mark.parametrize("packed", [False, True])
+def test_a_file_beyond_the_limit_is_refused(packed: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(files, "LARGEST_GIB", 2**-20)
+    lines = b"Dec 12 02:17:01 hv1 CRON[1]: session closed\n" * 100
+    (tmp_path / "hv1.log").write_bytes(gzip.compress(lines) if packed else lines)
+    with pytest.raises(UsageError, match="GiB"):
+        read_files([tmp_path / "hv1.log"], NOW)
 
 
 def excerpt(rows: Sequence[Row], middle: Row, random: Random) -> str:
