@@ -55,6 +55,7 @@ from pytest_pveha.handles.wire.proxmoxer_reader import ProxmoxResource, reader
 from pytest_pveha.handles.wire.pve_api import WHOLE_LOG, PveApi, Reply, api_path
 from pytest_pveha.passes import in_parallel, once_per_pass
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.versions import version_numbers
 
 __all__ = [
     "FFSPLIT",
@@ -84,6 +85,8 @@ MAX_WORKERS = 4
 
 _NODE = re.compile(r"\bnode=([A-Za-z0-9.-]+)")
 """The node in a line of a resource mapping."""
+_HA_TAKES_OPTIONS = (9, 2, 31)
+"""The first pve-manager whose HA passes a migration's options on (pve-ha-manager 5.2.6, API2/HA/Resources.pm)."""
 _MIGRATED = "have been migrated to rules"
 """PVE 9's answer, with status 500, to a question about HA groups, which it no longer has (recorded on PVE 9.1.9)."""
 
@@ -676,7 +679,23 @@ class Cluster:
     def migrate(self, sid: str, node: str, deadline: Deadline) -> MoveRefusal | None:
         """Queue a request for the HA manager to migrate the service. Return why the manager will refuse it."""
         path = api_path("cluster", "ha", "resources", sid, "migrate")
-        return refusal_in(self._api.post(path, deadline=deadline, node=node).value, f"POST {path}")
+        params = {"with-conntrack-state": "1"} if self._ha_keeps_conntrack(sid, node, deadline) else {}
+        return refusal_in(self._api.post(path, deadline=deadline, node=node, **params).value, f"POST {path}")
+
+    def _ha_keeps_conntrack(self, sid: str, target: str, deadline: Deadline) -> bool:
+        """Return whether HA can hand that guest's connections over.
+
+        The node that gets the request must know the option. It drops that itself while another node is older.
+        """
+        if not GuestId.of(sid).is_vm:
+            return False
+        try:
+            if version_numbers(self._object("/version", deadline).word("version", "")) < _HA_TAKES_OPTIONS:
+                return False
+        except ProtocolError, AuthRefused:
+            return False
+        row = self.guests(deadline).get(sid)
+        return row is not None and self._keeps_conntrack(sid, row.node, target, deadline)
 
     def migrate_without_ha(self, sid: str, node: str, target: str, deadline: Deadline, *, live: bool) -> None:
         """Begin the migration of a running VM (``live``) or a stopped guest. Replicated disks count as local ones."""
@@ -687,13 +706,13 @@ class Cluster:
                 params["with-conntrack-state"] = "1"
         self._api.post(guest_path(sid, node, "migrate"), deadline=deadline, target=target, **params)
 
-    def _keeps_conntrack(self, sid: str, node: str, target: str) -> bool:
+    def _keeps_conntrack(self, sid: str, node: str, target: str, deadline: Deadline | None = None) -> bool:
         """Return whether both nodes can hand the firewall's connections over (pve-manager 9.2, window/Migrate.js)."""
         try:
-            on_target = self._object(api_path("nodes", target, "capabilities", "qemu", "migration"), None)
+            on_target = self._object(api_path("nodes", target, "capabilities", "qemu", "migration"), deadline)
             if not on_target.truth("has-dbus-vmstate", False):
                 return False
-            on_source = self._object(guest_path(sid, node, "migrate"), None)
+            on_source = self._object(guest_path(sid, node, "migrate"), deadline)
             return on_source.truth("has-dbus-vmstate", False)
         except ProtocolError, AuthRefused:  # version 8 lacks the feature
             return False

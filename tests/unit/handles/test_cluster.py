@@ -12,7 +12,7 @@ from pytest_pveha.errors import ProtocolError, Unreachable
 from pytest_pveha.handles.ceph import Ceph
 from pytest_pveha.handles.cluster.cluster import Cluster, GuestRow
 from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Reply
-from tests.support.fake_site import fake_api
+from tests.support.fake_site import SOON, fake_api, reply
 
 MIGRATED = ProtocolError("n1 answered: 500 cannot index groups: ha groups have been migrated to rules", status=500)
 ABSENT = ProtocolError("n1 answered: 501 Method 'GET /cluster/ha/rules' not implemented", status=501)
@@ -323,3 +323,27 @@ def test_a_mapping_without_its_device_is_broken(key: str) -> None:
         {"id": "there", key: []},
     ]
     assert cluster(mapping__usb=rows).broken_mappings("usb", "n1", soon()) == {"gone"}
+
+
+@pytest.mark.parametrize(
+    ("sid", "version", "has_service", "sent"),
+    [("vm:101", "9.2.31", 1, "1"), ("vm:101", "9.2.30", 1, None), ("vm:101", "9.3.1", 0, None),
+     ("ct:101", "9.3.1", 1, None)],
+)  # fmt: skip
+def test_ha_hands_a_vms_connections_over_where_it_can(
+    sid: str, version: str, has_service: int, sent: str | None
+) -> None:
+    replies = {
+        "/version": {"version": version},
+        "/cluster/resources": [{"type": "qemu", "vmid": 101, "node": "n1", "status": "running"}],
+        "/nodes/n1/qemu/101/migrate": {"has-dbus-vmstate": 1},
+        "/nodes/n2/capabilities/qemu/migration": {"has-dbus-vmstate": has_service},
+    }
+    posted: dict[str, str] = {}
+
+    def post(path: str, **params: str) -> Reply:
+        posted.update(params)
+        return reply(None)
+
+    Cluster(fake_api(get=lambda path: reply(replies[path]), post=post)).migrate(sid, "n2", SOON)
+    assert (posted["node"], posted.get("with-conntrack-state")) == ("n2", sent)
