@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -134,9 +134,15 @@ def access(inventory: InventoryFile, forwards: Path | None, renewed: str | None)
         ssh_port=SSH_PORT if forwards else nodes[0].ssh.port,
         ssh_jump=nodes[0].ssh.jump or "",
         known_hosts=str(nodes[0].ssh.known_hosts or KNOWN_HOSTS),
-        host_keys=tuple(node.ssh.host_key for node in nodes if node.ssh.host_key),
+        host_keys=tuple(_confirmed_host_keys(inventory)),
         **login,
     )
+
+
+def _confirmed_host_keys(inventory: InventoryFile) -> Iterator[str]:
+    for name, node in inventory.model.nodes.items():
+        if node.ssh.host_key and not inventory.unconfirmed_host_key(name):
+            yield node.ssh.host_key
 
 
 def _addresses(data: Mapping[str, Any]) -> dict[str, str]:

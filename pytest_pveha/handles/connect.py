@@ -276,10 +276,20 @@ def _operator(block: OperatorBlock) -> RackOperator:
     return RackOperator(block.who, block.contact or "", block.answer_within, block.page or ())
 
 
+def _refuse_unconfirmed(inventory: InventoryFile, node: str) -> None:
+    """Raise InventoryError if nobody has confirmed the node's host key. A BMC's password may travel over SSH."""
+    if line := inventory.unconfirmed_host_key(node):
+        raise InventoryError(
+            f"{inventory.path}:{line}: nobody has confirmed the SSH host key of {node}, so we don't log in. Compare "
+            "each key marked `# confirm` with /etc/ssh/ssh_host_*_key.pub on its node, and then delete that comment"
+        )
+
+
 def _ssh(inventory: InventoryFile, name: str, block: NodeBlock, clock: Clock) -> Ssh | None:
     """Return the node's SSH client, through its jump host if it has one; None if the node has no address."""
     if block.address is None:
         return None
+    _refuse_unconfirmed(inventory, name)
     key: Path | None = inventory.file(block.ssh.key_file) if block.ssh.key_file else None
     jump = None
     if block.ssh.jump:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -68,6 +69,14 @@ class InventoryFile:
     def data(self) -> Mapping[str, Any]:
         """Return the file's keys and values as they are written. They may contain secrets."""
         return self._document.data
+
+    def unconfirmed_host_key(self, node: str) -> int | None:
+        """Return the line of the node's host key if it has the mark ``# confirm``, which earlier versions wrote."""
+        where = ("nodes", node, "ssh", "host_key")
+        if where not in self._document.places:
+            return None
+        line = self._document.line(where)
+        return line if re.search(r"\s#\s*confirm:", self._document.text_of(line)) else None
 
     @property
     def written(self) -> Inventory:

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.clock import LiveClock
+from pytest_pveha.errors import InventoryError
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.wire.ipmi import IpmiBmc
 from pytest_pveha.handles.wire.redfish import RedfishBmc
@@ -32,6 +33,17 @@ def pinned(text: str, *names: str) -> str:
     return text.replace("[192.0.2.11, 192.0.2.12]", json.dumps(names)).replace(
         "    ca_file: ca.pem\n", f"    fingerprints:\n{pins}"
     )
+
+
+def test_a_host_key_with_the_mark_confirm_is_not_used(tmp_path: Path) -> None:
+    """Such an inventory still loads."""
+    key = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl"
+    text = pinned(REAL, "192.0.2.11", "192.0.2.12")
+    text = text.replace("ssh: {known_hosts: known_hosts}", f"ssh:\n      host_key: {key}  # confirm: on the node", 1)
+    with pytest.raises(InventoryError, match=r"site\.yml:\d+: .* of pve1"):
+        endpoints(tmp_path, text)
+    assert load(tmp_path / "site.yml").model.nodes["pve1"].ssh.host_key == key
+    assert endpoints(tmp_path, text.replace("# confirm:", "# confirmed")) == ("pve1", "pve2")
 
 
 def test_endpoints_are_named_after_the_node_with_their_address(tmp_path: Path) -> None:
