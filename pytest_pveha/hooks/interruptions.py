@@ -148,7 +148,7 @@ class Interruptions:
         self._in_test = run is not None and suite_test(item) is not None
         self._timed_out_after = 0.0
         try:
-            if self.stop:
+            if self.stop and not self._only_judges(item):
                 raise KeyboardInterrupt(self.stop)
             return (yield)
         finally:
@@ -156,6 +156,15 @@ class Interruptions:
             if run is not None and self._timed_out_after and not self.stop:
                 with contextlib.suppress(Interrupted):  # use up a late alarm, or it would end the next test's wait
                     run.clock.sleep(0)
+
+    def _only_judges(self, item: pytest.Item) -> bool:
+        """Return whether the test judges an event that is complete. Without its verdict, the fault must be repeated."""
+        run = self._run
+        test = suite_test(item)
+        if run is None or test is None or test.event is None or test.event not in run.events:
+            return False
+        event = run.events[test.event]
+        return event.begun and event.error is None
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_unconfigure(self) -> None:

@@ -78,6 +78,40 @@ def test_signals_heal_first(bench: Bench, name: str, more: dict[str, str]) -> No
     healed(bench, result)
 
 
+LATE_SIGNAL = '''
+from pytest_pveha.api import event
+from pytest_pveha.scenario.scenario import Scenario
+
+@event(blast="one node", expected="10 min", breaks=["power-cut"])
+def outage(victim, nodes, faults, run, monkeypatch):
+    """A node loses power, and a signal comes during the last wait, beside which trials run."""
+    monkeypatch.setattr(Scenario, "_use_last_wait", lambda scenario: signal.raise_signal(signal.SIGTERM))
+    run.watch(nodes)
+    with faults.power_cut(victim):
+        run.hold("10 s")
+
+@pytest.mark.roles("other")
+def test_first(outage, run):
+    """It plays the event."""
+    run.claim(violations(audits.CLUSTER), none=True)
+
+@pytest.mark.roles("other")
+def test_second(outage, run):
+    """It only judges it."""
+    run.claim(violations(audits.CLUSTER), none=True)
+'''
+
+
+@pytest.mark.slow
+def test_a_signal_after_an_event_costs_none_of_its_tests(bench: Bench) -> None:
+    bench.suite(LATE_SIGNAL + CALM.format("later"))
+    result = bench.armed()
+    assert result.code == pytest.ExitCode.INTERRUPTED, result.text
+    assert [result.test(name)["verdict"] for name in ("test_first", "test_second")] == ["accepted", "accepted"]
+    assert result.test("test_later")["reason"] == "the test didn't run, because the run was interrupted"
+    healed(bench, result)
+
+
 UNREAD = '''
 @pytest.mark.roles("other")
 def test_outage(victim, nodes, faults, run, capfd):
