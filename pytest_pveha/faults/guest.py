@@ -194,6 +194,7 @@ class GuestMoved(Fault):
         cluster = observer.site.cluster
         if self.failback:
             cluster.set_failback(self.sid, "0", observer.site.clock.deadline(READ))
+        observer.moved_by_faults.add((self.sid, self.target))
         ask = cluster.migrate if self.alive else cluster.relocate
         ask(self.sid, self.target, observer.site.clock.deadline(READ))
 

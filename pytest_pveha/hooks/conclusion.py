@@ -45,6 +45,8 @@ from pytest_pveha.terms.updates import FINISHED, TO_REPAIR, WATCH, has_another_k
 
 FAILED = 1
 """Exit code: a test that has no verdict failed, or the consent does not cover a plan."""
+CANT_TELL = 6
+"""Exit code: we haven't heard a VM since our restart."""
 DIRTY = 7
 """Exit code: the site was not healed."""
 UNRECORDED = 8
@@ -173,12 +175,14 @@ def site_afterwards(run: Run, verdict: Verdict) -> Styled:
         advice = f" Run `pveha check {inventory}`."
     if remains:
         return Styled(f"The cluster is NOT as it was found: {words.sentence(some(remains))}{advice}", "red")
+    if run.observer.lost_offers:
+        return Styled(f"The cluster is NOT as it was found: our restart has left a service down.{advice}", "red")
     if run.dirty or run.registered or not verdict.left.compared:
         return Styled(
             f"We can't tell whether the cluster is healed, because the run couldn't confirm it.{advice}", "red"
         )
-    if verdict.may_have_left_down:
-        return Styled("Nothing is left to undo, but not every guest is back as it was.", "red")
+    if verdict.unheard:
+        return Styled("Nothing is left to undo, but we can't tell whether every guest is back.", "red")
     checked = "The run has read the nodes and guests again, and they are as it found them"
     checked += ", apart from what others have changed." if verdict.left.by_others else "."
     if any(line.kind == FaultInject.KIND for line in lines):

@@ -633,8 +633,8 @@ class RunSession:
         if self._outcomes.others_failed or self._selected.not_all_collected:
             return FAILED
         fails_on = self._config.getoption("--pveha-fail-on") or ()
-        if verdict.exit_code == 0 and verdict.may_have_left_down:  # an unattended job must not hide that
-            return conclusion.WARNED
+        if verdict.exit_code == 0 and verdict.unheard:  # we can't tell whether our restart has left a VM down
+            return conclusion.CANT_TELL
         if verdict.exit_code == 0 and "regression" in fails_on and run_folder.is_regression:
             return conclusion.REGRESSION
         if verdict.exit_code == 0 and "warning" in fails_on and verdict.warnings:

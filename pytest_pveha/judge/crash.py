@@ -58,6 +58,8 @@ def lines_that_count(lines: Sequence[Line]) -> Sequence[Line]:
             kept_lines.append(at_the_crash)
         elif line.kind == AuditLine.KIND:
             kept_lines += _as_return_step(at_the_crash)
+        elif line.kind == Trial.KIND:
+            kept_lines += _as_trial_step(at_the_crash)
     return kept_lines
 
 
@@ -75,6 +77,16 @@ def _without_unfinished_passes(lines: Sequence[Line], unchecked: Collection[str]
             continue
         kept.append(line)
     return kept
+
+
+def _as_trial_step(line: Line) -> list[Line]:
+    """Turn a failure of a heal's trial into the lines of a step. A later success doesn't erase it."""
+    result = Trial.from_json(line.data)
+    if result.outcome != Trial.FAILED:
+        return []
+    step = f"{result.what}_trial[{result.node}]"
+    opening = TestOpen(step, title=f"Production's networks still work on {result.node}.", trial=True)
+    return [replace(line, kind=TestOpen.KIND, data=opening.to_json(), test=step), replace(line, test=step)]
 
 
 def _as_return_step(audit: Line) -> list[Line]:

@@ -416,11 +416,6 @@ class Verdict(Shape):
         return sorted({warning.subject for warning in self.warnings if warning.code == UNHEARD.name})
 
     @property
-    def may_have_left_down(self) -> bool:
-        """Whether a guest came back from a restart of this run without a service, or wasn't seen to come back."""
-        return bool(self.lost_services or self.unheard)
-
-    @property
     def is_watched(self) -> bool:
         """Whether the run only watched an update."""
         return self.scope == WATCH

@@ -1231,6 +1231,8 @@ class OfferLine(LineData):
     """Whether it has lost a service, or wasn't heard."""
     lost: Omitted[Services | None] = None
     """What it offered afterwards, if it has lost a service."""
+    loss_is_over: Omitted[bool] = False
+    """Whether all that it had lost runs again, or a person has accepted the loss. Such a line is no reading."""
 
 
 @model
@@ -1474,6 +1476,8 @@ class Trial(LineData):
     """The node from which the guest or the frames came."""
     member: Omitted[str] = ""
     """The member of a bond that carried the network alone."""
+    only_mtu_unknown: Omitted[bool] = False
+    """Whether small frames passed, although the outcome is unknown."""
 
     @property
     def is_sound(self) -> bool:

@@ -28,7 +28,7 @@ from pytest_pveha.logbook.kinds import (
 )
 from pytest_pveha.logbook.private import private_directory
 from pytest_pveha.terms.finding import Finding
-from pytest_pveha.terms.move_harm import LEFT_DOWN
+from pytest_pveha.terms.move_harm import LEFT_DOWN, UNHEARD
 from pytest_pveha.whole_files import sync_folder, write_whole
 
 _STATES: Final = {
@@ -88,8 +88,24 @@ def open_changes(lines: Iterable[Line]) -> list[ChangeLine]:
 
 def open_offers(lines: Iterable[Line]) -> dict[str, OfferLine]:
     """Return the guests that were to be stopped, and aren't compared after these lines."""
-    last = {offer.guest: offer for _, offer in of_kind(lines, OfferLine)}
+    last = {offer.guest: offer for _, offer in of_kind(lines, OfferLine) if not offer.loss_is_over}
     return {sid: offer for sid, offer in last.items() if not offer.settled}
+
+
+def lost_offers(lines: Iterable[Line]) -> list[OfferLine]:
+    """Return the comparisons that have found a service missing, unless it runs again or a person has accepted that."""
+    losses: list[OfferLine] = []
+    for _, offer in of_kind(lines, OfferLine):
+        if offer.loss_is_over:
+            losses = [loss for loss in losses if loss.guest != offer.guest]
+        elif offer.settled and offer.lost is not None:
+            losses.append(offer)
+    return losses
+
+
+def unheard(lines: Iterable[Line]) -> list[Finding]:
+    """Return the warnings about VMs that we haven't heard since our restart."""
+    return [finding for finding in left_down(lines) if finding.code == UNHEARD.name]
 
 
 def left_down(lines: Iterable[Line]) -> list[Finding]:

@@ -112,6 +112,10 @@ class Observer:
         """Guests that people moved or stopped while a node was emptied. They stay as they are."""
         self.open_offers: dict[str, OfferLine] = {}
         """The guests that we have stopped, or are about to, until they are compared with what they were before."""
+        self.lost_offers: list[OfferLine] = []
+        """The comparisons that have found a service missing, until it runs again or a person accepts that."""
+        self.moved_by_faults: set[tuple[str, str]] = set()
+        """Each guest with a node to which a fault has asked HA to move it. Such a request is no colleague's."""
         self.closed_by_rule: set[tuple[str, str]] = set()
         """Each guest with a node to which HA has refused to move it, because its rule wants it elsewhere."""
         self.placed_by_people: dict[str, tuple[str, float]] = {}

@@ -30,6 +30,8 @@ _DOCKER: Final = frozenset({"docker.service", "snap.docker.dockerd.service"})
 _CONTAINER = re.compile(r"(?:docker|libpod|cri-containerd|crio)-[0-9a-f]{64}\.scope")
 _PROMPT_SOCKETS: Final = frozenset({"ssh.socket", "sshd.socket", "rpcbind.socket"})
 """Stock systems have these, and their services respond as soon as they are started."""
+_CLUSTER_MANAGERS: Final = frozenset({"keepalived.service", "pacemaker.service", "pacemaker_remote.service"})
+"""They start services on the active machine, so those must not be enabled."""
 
 
 @model
@@ -82,6 +84,11 @@ class Offer:
         """Whether the guest itself has told us."""
         return not self.declared and (bool(self.ports or self.units) or self.idle_units is not None)
 
+    @property
+    def would_stay_down(self) -> frozenset[str]:
+        """The running units that no boot would start. A cluster manager in the guest may start any of them."""
+        return self.not_enabled if self.units.isdisjoint(_CLUSTER_MANAGERS) else frozenset()
+
     def to_json(self) -> dict[str, Any]:
         """Return the offer as the journal has it. Only ``from_json`` looks into that."""
         values = {field.name: getattr(self, field.name) for field in fields(self)}
@@ -129,12 +136,12 @@ def read_offer(observer: Observer, sid: str, node: str) -> Offer:
     return Offer(probed, declared=True, probed=probed)
 
 
-def read_not_enabled(observer: Observer, sid: str, node: str) -> frozenset[str]:
+def read_not_enabled(site: Site, sid: str, node: str) -> frozenset[str]:
     """Return the running units of a guest that nothing starts at boot; none if it can't tell us now."""
-    inside = observer.site.inside(sid, node)
-    with suppress(SiteError):  # this only warns, and the run asks again before the stop
-        units = {} if inside.is_windows() else systemd_units(inside, observer.site.clock.deadline(GUEST_TIMEOUT))
-        return offer_of(Listening(frozenset(), range(0)), units, frozenset()).not_enabled
+    inside = site.inside(sid, node)
+    with suppress(SiteError):  # the run asks again before the stop
+        units = {} if inside.is_windows() else systemd_units(inside, site.clock.deadline(GUEST_TIMEOUT))
+        return offer_of(Listening(frozenset(), range(0)), units, frozenset()).would_stay_down
     return frozenset()
 
 

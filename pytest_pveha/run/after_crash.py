@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
@@ -19,7 +20,7 @@ from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.evidence.manifest import digest
 from pytest_pveha.logbook.journal import Journal, Line, of_kind, read
 from pytest_pveha.logbook.kinds import GateLine, RunClose, SnapshotLine
-from pytest_pveha.logbook.open_runs import left_down
+from pytest_pveha.logbook.open_runs import open_runs, unheard
 from pytest_pveha.logbook.rules import other_rules, rules_of
 from pytest_pveha.logbook.unsealed import UnsealedRun, UnsealedRuns
 from pytest_pveha.observe.observer import Observer
@@ -33,6 +34,7 @@ from pytest_pveha.run.result_files import ResultFiles
 from pytest_pveha.run.site_states import running_guests
 from pytest_pveha.run.unchecked_tests import unchecked_tests
 from pytest_pveha.staging.healing.heal_run import requested_of_ha, site_as_found
+from pytest_pveha.staging.healing.lost_services import require_services_back
 from pytest_pveha.staging.healing.since_the_run import recall
 from pytest_pveha.staging.moves.late_comparison import compare_restarted
 from pytest_pveha.terms.completeness import NextStep
@@ -69,6 +71,8 @@ class CrashedRuns:
         self._unsigned = unsigned
         self.sealed: list[Path] = []
         """The folders that this heal has sealed."""
+        self.doubts: list[Finding] = []
+        """The warnings about VMs that those runs have restarted, and that we haven't heard since."""
 
     def close(self, inventory: InventoryFile, site: Site | None) -> None:
         """Make each crashed run's final checks, and end its journal. ``site`` is None if a simulated one is gone.
@@ -76,6 +80,7 @@ class CrashedRuns:
         Raises:
             SiteError: the site can't be read.
             EvidenceError: the journal can't be written.
+            HealFailed: a guest lacks a service since its restart.
         """
         for run in self._runs(inventory):
             if is_sealed(run.folder):
@@ -137,7 +142,13 @@ class CrashedRuns:
                 observer = Observer(site, journal.write, requested=requested_of_ha(lines))
                 # the new observer must know what the run found, and what other people did meanwhile
                 recall(observer, lines)
-                _last_look(inventory, observer, lines).write_to(journal.write)
+                last_look = _last_look(inventory, observer, lines)
+                try:
+                    require_services_back(observer)
+                except HealFailed:  # the run may have left the register before its comparison
+                    open_runs(inventory.key, os.environ).add(run.folder)
+                    raise
+                last_look.write_to(journal.write)
             unchecked = unchecked_tests(by_the_run, run.plan.get("tests", ()))
             RunClose(CRASHED, why=why, unchecked=unchecked or None).write_to(journal.write)
 
@@ -182,8 +193,9 @@ class CrashedRuns:
 
     def _print_next_steps(self, run: UnsealedRun) -> None:
         with suppress(EvidenceError):  # `pveha verify` tells of a damaged journal
-            for warning in left_down(read(run.folder / JOURNAL, tolerant_tail=True)):
+            for warning in unheard(read(run.folder / JOURNAL, tolerant_tail=True)):
                 self._tell(f"warning: {warning.text}. {warning.remedy}")
+                self.doubts.append(warning)
         steps = environment_of(run.folder, ()).get("next") or ()
         for step in steps:
             self._tell(f"next: {step['text']}")

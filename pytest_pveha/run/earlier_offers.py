@@ -37,7 +37,11 @@ def take_over(observer: Observer, own_folder: Path, own_opening: RunOpen, histor
                 is_judged = False
     identities_now = identities(guest_systems(observer.site, offers))
     for sid, offer in offers.items():
-        if is_replaced(identities_then.get(sid, ""), identities_now.get(sid, "")):
+        is_another_guest = is_replaced(identities_then.get(sid, ""), identities_now.get(sid, ""))
+        if offer.loss_is_over:  # nothing is left to compare, but this run's verdict must have the loss
+            if not is_another_guest:
+                offer.write_to(observer.write)
+        elif is_another_guest:
             observer.open_offers[sid] = offer
             settle(observer, sid)
         else:
@@ -47,11 +51,17 @@ def take_over(observer: Observer, own_folder: Path, own_opening: RunOpen, histor
 def _add(offers: dict[str, OfferLine], line: OfferLine, *, is_judged: bool) -> None:
     """Update the open offers. A warning or a loss stays open until a verdict has it."""
     earlier = offers.pop(line.guest, None)
-    if is_judged:
+    if line.loss_is_over and line.lost is None:
+        if earlier is not None:
+            has_loss = earlier.lost is not None
+            offers[line.guest] = replace(earlier, settled=True, loss_is_over=True) if has_loss else earlier
+    elif is_judged:
         if not line.settled:
             offers[line.guest] = replace(line, lost=None)
     elif earlier is not None and earlier.lost is not None:  # a later reading lacks what is lost
         offers[line.guest] = earlier
+    elif line.loss_is_over:
+        offers[line.guest] = line
     elif line.warned or not line.settled:
         offers[line.guest] = replace(line, settled=False, warned=False)
 

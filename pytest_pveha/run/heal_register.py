@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable, Sized
+from typing import Any
 
 from pytest_pveha import __version__
 from pytest_pveha.errors import Unrecorded
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.heal_fault import record_fired
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.logbook.open_runs import OpenRuns, open_changes, open_faults
+from pytest_pveha.logbook.open_runs import OpenRuns, lost_offers, open_changes, open_faults
 from pytest_pveha.logbook.operator_questions import OperatorAnswer, Question
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.staging.healing import supervisor
+from pytest_pveha.staging.healing.home_trial import passed_networks
+from pytest_pveha.staging.trials.attempts import best_results
 
 
 class HealRegister:
@@ -41,6 +44,8 @@ class HealRegister:
         """The process that heals if this run dies; None until the first change or fault."""
         self._is_on_nodes = False
         """Whether the nodes have a record of this run."""
+        self._learned: dict[str, list[dict[str, Any]]] = {}
+        """What that record has of the run's observations. A heal from another machine must check those again."""
         self.changes: Sized = ()
         """The run's open changes. While there are any, it stays on the register."""
 
@@ -69,12 +74,18 @@ class HealRegister:
     def keep(self) -> None:
         """Put the run on the register and the nodes: it has something to heal."""
         self._runs.add(self._journal.folder)
-        if not self._is_on_nodes:
+        lines = self._journal.lines
+        learned = {
+            "passed_networks": [result.to_json() for result in best_results(passed_networks(lines))],
+            "lost_services": [loss.to_json() for loss in lost_offers(lines)],
+        }
+        if not self._is_on_nodes or learned != self._learned:
             assert self._found is not None
             self._is_on_nodes = True
             about = {"site": self._inventory.name, "cluster": self._found.cluster, "host": socket.gethostname()}
             for_healing = {"found": self._found.to_json(), "granted_restarts": self._inventory.granted_restarts}
-            self._dead_men.begin({**about, "pveha": __version__, **for_healing})
+            self._dead_men.begin({**about, "pveha": __version__, **for_healing, **learned})
+            self._learned = learned
 
     def keep_question(self, question: Question, said: OperatorAnswer | None) -> bool:
         """Write a question to the operator on the nodes, if they remember this run. Return whether a majority did."""

@@ -29,7 +29,8 @@ from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.logbook.evidence.manifest import digest
 from pytest_pveha.logbook.healer import take as take_lease
 from pytest_pveha.logbook.kinds import GateLine, Note, RunClose, SnapshotLine, TestClose, TestOpen, UpdatedSoftware
-from pytest_pveha.logbook.open_runs import awaited_node
+from pytest_pveha.logbook.later_heals import read_with_heals
+from pytest_pveha.logbook.open_runs import awaited_node, lost_offers
 from pytest_pveha.logbook.operator_questions import OperatorInbox
 from pytest_pveha.observe.alerts import AlertListener
 from pytest_pveha.observe.observer import Observer
@@ -71,6 +72,7 @@ from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.played_events import Event, Happening
 from pytest_pveha.scenario.roles import NodeChooser
 from pytest_pveha.scenario.scenario import Scenario
+from pytest_pveha.staging.healing.lost_services import require_services_back
 from pytest_pveha.staging.healing.site_as_found import heal_site
 from pytest_pveha.staging.moves.late_comparison import compare_restarted
 from pytest_pveha.staging.moves.open_changes import OpenChanges
@@ -511,6 +513,9 @@ class Run:
         # The site must end up without those changes. Once they are ours, the old run's timers and entry can go.
         self._states.replace_found(without_changes(self.found, update))
         self._open_changes.open(*update.changes)
+        for loss in lost_offers(read_with_heals(update.folder)):
+            loss.write_to(self.journal.write)
+            self.observer.lost_offers.append(loss)
         DeadMen(self.site, update.run).clear()
         self._access.open_runs.remove(update.folder)
 
@@ -720,11 +725,22 @@ class Run:
 
         if not self.dirty:  # otherwise people must learn that at once, and their heal compares
             self._compare_restarted()
+            self._require_services_back()
 
         still_open = [change.told(self.clock.now().utc / SECOND) for change in self._open_changes.lines]
         line = closing.left_line(self.observer, self._states, left, comparison, [*still_open, *leftovers], checks)
         findings = [*late_losses, *closing.final_warnings(comparison, leftovers)]
         replace(line, findings=findings).write_to(self.journal.write)
+
+    def _require_services_back(self) -> None:
+        """Leave the run dirty and on the register if a service that our restart has lost is still missing."""
+        with writing_for(self.journal, None), self.observer.deferring_journal_errors(), self._dirty_unless_healed():
+            try:
+                require_services_back(self.observer)
+            except HealFailed:
+                with self.observer.tolerating("the nodes may not know of the lost service", PreflightRefused):
+                    self.register.keep()
+                raise
 
     def _compare(self, hit: Collection[str] | None) -> tuple[Snapshot, at_the_end.WhatDiffers]:
         """Return the site's present state, and how it differs from the state as found."""

@@ -6,6 +6,7 @@ reaches it, and after the site is healed. Its probes time its recovery.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.errors import SiteError
@@ -13,8 +14,12 @@ from pytest_pveha.faults.fault import Effect, Fault
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.moves.restarts import Restarts
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.refusals import PRODUCTION_THERE, refusal
 
-_MAY_RESTART: Final = frozenset({Effect.CRASH, Effect.RESET, Effect.REBOOT, Effect.POWER_OFF, Effect.MOVE})
+_CRASHES: Final = frozenset({Effect.CRASH, Effect.RESET})
+_MAY_RESTART: Final = _CRASHES | {Effect.REBOOT, Effect.POWER_OFF, Effect.MOVE}
+_ENABLE: Final = "Make the service start at boot, or stop it if nobody needs it. Then repeat the test"
 
 
 class RestartedGuests:
@@ -26,7 +31,11 @@ class RestartedGuests:
         self._reached: dict[str, Guest] = {}
 
     def before(self, fault: Fault) -> None:
-        """Read what the fault's guests offer. An earlier reading stays, since that fault may have cost a service."""
+        """Read what the fault's guests offer. An earlier reading stays, since that fault may have cost a service.
+
+        Raises:
+            PreflightRefused: the fault would stop a guest whose running service isn't enabled.
+        """
         site, reach = self._observer.site, fault.reach
         production = [guest for guest in (*site.guests, *site.without_ha) if not guest.test_guest]
         unread = {guest.sid: guest for guest in production if guest.sid not in self._reached}
@@ -40,7 +49,19 @@ class RestartedGuests:
                 if sid in unread and is_reached and row.status == "running":
                     places[sid] = row.node
                     self._reached[sid] = unread[sid]
-            self._restarts.before_stop(places)
+            may_keep_running = [sid for sid in places if self._may_keep_running(sid, fault.effect)]
+            if refused := self._restarts.before_stop(places, may_keep_running=may_keep_running):
+                for sid in places:
+                    del self._reached[sid]
+                raise refusal(replace(PRODUCTION_THERE, remedy=_ENABLE), "; ".join(refused.values()))
+
+    def _may_keep_running(self, sid: str, effect: Effect) -> bool:
+        """Return whether HA may migrate the guest live, or leave it alone."""
+        if effect in _CRASHES:
+            return False
+        if sid in self._observer.site.guests.sids:
+            return GuestId.of(sid).is_vm
+        return effect is Effect.MOVE
 
     def compare(self) -> None:
         """Wait for each guest's services, and name the lost ones. The run's end compares those that are down now."""

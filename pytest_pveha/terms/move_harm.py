@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from typing import Final
 
 from pytest_pveha.terms.finding import define
-from pytest_pveha.terms.lists import listed
 
 AUDIT: Final = "moves"
 """The audit that says whether the guests were harmed."""
@@ -58,8 +56,3 @@ NODE_LOST: Final = define(
     "{subject} went down while we moved guests",
     "Run “pveha incident” to see why. If it was fenced, keep migrations off corosync's network",
 )
-
-
-def not_enabled(guest: str, units: Collection[str]) -> str:
-    """Return the warning before we may restart a guest in which these units run without being enabled."""
-    return f"A restart of {guest} would leave {listed(sorted(units))} DOWN. Run `systemctl enable` for that in it."

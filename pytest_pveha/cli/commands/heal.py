@@ -10,7 +10,9 @@ from pathlib import Path
 from pytest_pveha.cli.output import complain, say
 from pytest_pveha.errors import EvidenceError
 
-HEALED, NOT_HEALED = 0, 7
+HEALED = 0
+CANT_TELL = 6
+NOT_HEALED = 7
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -19,8 +21,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         help="heal what a killed run left broken",
         description="Undoes every fault that earlier runs left on this cluster, then waits until the cluster is as it "
         "was found. After a crash or a full disk, it also judges and seals the finished tests, and prints the command "
-        "for the rest. It can be repeated. Exit code 0: healed, or nothing to heal; 6: the cluster does not respond; "
-        "7: not healed.",
+        "for the rest. It can be repeated. Exit code 0: healed, or nothing to heal; 6: the cluster, or a VM that we "
+        "have restarted, does not respond; 7: not healed.",
     )
     site = parser.add_mutually_exclusive_group(required=True)
     site.add_argument("site", metavar="INVENTORY", type=Path, nargs="?", help="the cluster to heal")
@@ -65,10 +67,15 @@ def run(options: argparse.Namespace) -> int:
             accept=options.accept,
             release=options.release,
             evidence=crashed,
+            doubt=crashed.doubts.append,
         )
     except EvidenceError as error:
         complain(str(error))
         return NOT_HEALED
+    if crashed.doubts:
+        silent = ", ".join(sorted({warning.subject for warning in crashed.doubts}))
+        complain(f"all is undone, but we haven't heard {silent} since our restart. Look at the console now.")
+        return CANT_TELL
     healed = max(healed, len(crashed.sealed))  # a run may have needed only its seal
     say(f"healed: {healed} run{'s' if healed > 1 else ''}" if healed else "nothing to heal")
     return HEALED

@@ -6,6 +6,7 @@ pve-container 6.1.10 (LXC/Migrate.pm). The rules are listed in contributing/plan
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Protocol
 
@@ -42,6 +43,9 @@ class MobilityFacts(Protocol):
 
     def pending(self, sid: str) -> Sequence[str]:
         """Return the settings that the guest's next start changes."""
+
+    def not_enabled(self, sid: str) -> Collection[str]:
+        """Return the services that run in the guest, and that its next boot wouldn't start."""
 
     def preconditions(self, sid: str) -> Preconditions:
         """Return what Proxmox has against the guest's migration."""
@@ -127,16 +131,25 @@ def against_stop(facts: MobilityFacts, sid: str) -> Iterator[MoveObstacle]:
     """Yield why the guest must not be stopped, not even for a restart."""
     if facts.is_runner(sid):
         yield MoveObstacle("the tests run in it", "run them from a machine outside the cluster")
-    yield from untried_changes(facts, sid)
+    yield from against_boot(facts, sid)
     for lack in _against_start(facts, sid, facts.state.running[sid]):
         yield MoveObstacle(f"it couldn't start again, because {lack.why}", lack.remedy)
 
 
-def untried_changes(facts: MobilityFacts, sid: str) -> Iterator[MoveObstacle]:
-    """Yield an obstacle if a cold start would apply changes to the guest."""
+def against_boot(facts: MobilityFacts, sid: str) -> Iterator[MoveObstacle]:
+    """Yield why a cold start wouldn't bring the guest back as it runs now."""
     if pending := facts.pending(sid):
         why = f"it would start again with changes that were never tried: {', '.join(pending)}"
         yield MoveObstacle(why, "apply or revert them")
+    if units := facts.not_enabled(sid):
+        yield would_stay_down(units)
+
+
+def would_stay_down(units: Collection[str]) -> MoveObstacle:
+    """Return the obstacle of a guest in which these units run without being enabled."""
+    names = sorted(units)
+    command = shlex.join(["systemctl", "enable", *names])
+    return MoveObstacle(f"its next boot wouldn't start {', '.join(names)}", f"run `{command}` in it")
 
 
 def neighbours(facts: MobilityFacts, sid: str) -> frozenset[str]:

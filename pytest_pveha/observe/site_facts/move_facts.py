@@ -14,11 +14,13 @@ from pytest_pveha.handles.guests.guest_volumes import ConfiguredVolume
 from pytest_pveha.handles.network import ring_cards
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.failover.model import FailoverState
+from pytest_pveha.observe.offers import read_not_enabled
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.guest_needs import Needs
 from pytest_pveha.observe.site_facts.identity import own_marks
 from pytest_pveha.observe.site_facts.needed_services import served_by
 from pytest_pveha.passes import in_parallel
+from pytest_pveha.terms.guest_id import GuestId
 
 _PATIENCE = 10.0
 """Seconds for one read."""
@@ -49,6 +51,7 @@ class MoveFacts:
         self.read_hardware(sids)
         with suppress(SiteError):
             in_parallel(sids, self.preconditions)
+            in_parallel([sid for sid in sids if GuestId.of(sid).is_container], self.not_enabled)
 
     def hardware(self, sid: str) -> Hardware:
         return self._once(self._hardware, sid)
@@ -71,6 +74,12 @@ class MoveFacts:
         if guest_volumes.has_pending(self._file(sid)):
             settings += self._once(self._site.cluster.pending, sid, self._home(sid))
         return tuple(sorted(set(settings)))
+
+    def not_enabled(self, sid: str) -> frozenset[str]:
+        return self._once(self._not_enabled, sid)
+
+    def _not_enabled(self, sid: str) -> frozenset[str]:
+        return read_not_enabled(self._site, sid, self._home(sid))
 
     def preconditions(self, sid: str) -> Preconditions:
         return self._once(self._site.cluster.preconditions, sid, self._home(sid))

@@ -15,12 +15,18 @@ from pytest_pveha.observe.second_try import twice
 from pytest_pveha.observe.state import settings
 from pytest_pveha.observe.state.healed_run import HealedRun
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.observe.state.traces import read_history, read_power_offs, read_requests, read_tasks
+from pytest_pveha.observe.state.traces import (
+    read_history,
+    read_move_request,
+    read_power_offs,
+    read_requests,
+    read_tasks,
+)
 from pytest_pveha.terms.changes import PEOPLE, SLACK, Change, ChangeAuthor, ChangeClues, who_did
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.requests import PEOPLES_SETTINGS
-from pytest_pveha.terms.tasks import ASK_TO_MOVE, ASK_TO_STOP, BACKUP, STARTS, ChangeKind, PveTask
+from pytest_pveha.terms.tasks import ASK_TO_MOVE, ASK_TO_STOP, BACKUP, MIGRATIONS, STARTS, ChangeKind, PveTask
 
 _CAUSES_A_TASK = 3 * READ
 """Seconds after a test's own request in which a task may be the result of that request."""
@@ -270,10 +276,26 @@ def _author_of(observer: Observer, change: Change, tasks: Sequence[PveTask]) -> 
     site, sid, node = observer.site, change.subject, Placement.of(change.after).node
     if cause := author_to_respect():
         return cause
+    if _may_follow_a_request(observer, change, tasks):
+        return author_to_respect(*read_move_request(site, sid, node, since))
     if change.what != ChangeKind.STOPPED or sid in site.guests.sids or node not in site.nodes.names:
         return None
     stopping_tasks = [task for task in tasks if task.type != BACKUP]  # a backup leaves no guest stopped
     return author_to_respect(*read_power_offs(site, site.nodes[node], [sid], since, stopping_tasks, observer.tolerate))
+
+
+def _may_follow_a_request(observer: Observer, change: Change, tasks: Sequence[PveTask]) -> bool:
+    """Return whether HA has migrated the guest off its own node, and we haven't asked for its present one."""
+    sid, home, node = change.subject, Placement.of(change.before).node, Placement.of(change.after).node
+    if change.what != ChangeKind.MOVED or node == home:
+        return False
+    if sid in observer.requested or (sid, node) in observer.moved_by_faults:
+        return False
+    at_home = [task for task in tasks if (task.id, task.node) == (GuestId.of(sid).number, home)]
+    # HA relocates a guest after a failed start, which our fault may have caused
+    if any(task.type in STARTS and task.failed for task in at_home):
+        return False
+    return any(task.type in MIGRATIONS and not task.failed for task in at_home)
 
 
 def _explains_from(observer: Observer, change: Change) -> float:

@@ -8,6 +8,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster import configuration
 from pytest_pveha.handles.cluster.cluster import RecentTask
+from pytest_pveha.handles.cluster.move_requests import MoveRequest, move_requests
 from pytest_pveha.handles.guests.power_offs import power_offs
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
@@ -16,7 +17,7 @@ from pytest_pveha.observe.state.healed_run import HealedRun
 from pytest_pveha.terms.changes import SLACK, own_power_offs
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.requests import ChangeRequest
-from pytest_pveha.terms.tasks import PveTask, was_refused
+from pytest_pveha.terms.tasks import ASK_TO_MOVE, PveTask, was_refused
 
 LOGS = 20.0
 """Seconds for reading one node's logs."""
@@ -70,6 +71,23 @@ def read_power_offs(
     return own_power_offs(
         [(sid_by_vmid[number], at * SECOND) for number, at in offs if number in sid_by_vmid], node.name, tasks
     )
+
+
+def read_move_request(site: Site, sid: str, target: str, since: float) -> list[PveTask]:
+    """Return a pseudo task if the last request to HA about the guest's place since then (epoch s) names that node.
+
+    Raises:
+        SiteError: a node that is online doesn't answer.
+    """
+    online = site.cluster.online_nodes()
+    requests: list[MoveRequest] = []
+    for node in site.nodes:
+        if node.name in online and node.has_shell:  # any of them may have been the CRM master
+            requests += move_requests(node, since, site.clock.deadline(LOGS))
+    last = max((request for request in requests if request.sid == sid), default=None)
+    if last is None or last.target != target:
+        return []
+    return [PveTask(ASK_TO_MOVE, GuestId.of(sid).number, "", last.at * SECOND, last.at * SECOND, "ha-manager")]
 
 
 def read_requests(site: Site, since: float) -> tuple[list[ChangeRequest], list[str]]:

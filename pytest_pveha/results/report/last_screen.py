@@ -19,6 +19,7 @@ from pytest_pveha.terms.completeness import NextStep
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.refusals import RUN_ENDED
+from pytest_pveha.terms.verdicts import Outcome
 
 ROWS: Final = 24
 """The section's heading is the 25th."""
@@ -82,12 +83,12 @@ def each(need: Need, texts: Iterable[str], style: str = "") -> list[Part]:
 
 
 def lost_services(run: StoredRun) -> list[Part]:
-    """Return the lines about what our restarts may have left down. No exception or verdict hides them."""
+    """Return the lines about what our restarts may have left down. No exception hides them."""
     lost: dict[str, None] = {}
     for finding in run.verdict.lost_services:
         lost[f"{listed(strings(finding.fields.get('missing')))} in {finding.subject}"] = None
     texts = []
-    if lost:
+    if lost and Outcome.of(run.verdict.verdict) is Outcome.DIRTY:  # otherwise they were running again at the end
         down = "; ".join(lost)
         texts.append(f"DOWN NOW: our restart has left these down: {down}. Start them, and make them start at boot.")
     if unheard := run.verdict.unheard:

@@ -16,6 +16,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.logbook.kinds import Timed
+from pytest_pveha.observe.failover.mobility import would_stay_down
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import read_not_enabled
 from pytest_pveha.passes import in_parallel
@@ -46,7 +47,6 @@ from pytest_pveha.terms.left_out import (
     TOO_LONG,
 )
 from pytest_pveha.terms.lists import listed
-from pytest_pveha.terms.move_harm import not_enabled
 from pytest_pveha.terms.permissions import KEEP_RUNNING
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.purposes import NIGHT, OF_UPDATES
@@ -127,13 +127,16 @@ def known_losses(document: RunPlan, history: History) -> Iterator[str]:
 
 
 def services_not_enabled(observer: Observer, document: RunPlan, scene: PlanScene) -> Iterator[str]:
-    """Yield a warning for each guest that this run may stop, and that runs a service which doesn't start at boot."""
+    """Yield what to repair in each guest that a fault would stop, and that runs a service which isn't enabled."""
     stopped = {guest.id for guest in document.price.guests if guest.crashes or guest.restarts} if document.price else ()
     guests = {guest.id: guest for guest in scene.guests if guest.id in stopped}
     running = {sid: row.node for sid, row in observer.site.cluster.guests().items() if sid in guests}
-    for sid, units in in_parallel(sorted(running), lambda sid: read_not_enabled(observer, sid, running[sid])).items():
+    for sid, units in in_parallel(
+        sorted(running), lambda sid: read_not_enabled(observer.site, sid, running[sid])
+    ).items():
         if units:
-            yield not_enabled(guests[sid].name or sid, units)
+            name = guests[sid].name or sid
+            yield f"We will refuse each fault that would stop {name}, because {would_stay_down(units)}."
 
 
 def guest_remarks(inventory: InventoryFile, guests_before: Found | None) -> Iterator[str]:

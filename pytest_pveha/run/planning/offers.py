@@ -12,7 +12,6 @@ from pytest_pveha.faults.fault import Effect
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.failover.evacuation import Allowance, Evacuation
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.offers import read_not_enabled
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.evacuations import NO_ROOM, NOT_GRANTED, Evacuations
@@ -29,7 +28,6 @@ from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.lists import listed
-from pytest_pveha.terms.move_harm import not_enabled
 from pytest_pveha.terms.permissions import MAY_RESTART, MAY_SHUT_DOWN
 from pytest_pveha.terms.production import never_crashes
 
@@ -122,9 +120,6 @@ class Offers:
         question = f"Restart it once, cleanly, when it leaves {node}? It is down for about {downtime}."
         if has_warning := self.observer.site.guests[sid].shows_only_its_process:
             obstacle += " Without an agent or a probe, we only see its network come up, and would miss a lost service."
-        elif units := read_not_enabled(self.observer, sid, node):
-            has_warning = True
-            obstacle += f" {not_enabled(self._guest(sid).name or sid, units)}"
         plain = "" if saves_time or has_warning else downtime
         return Offer(
             node, MAY_RESTART, self._names([sid]), obstacle, question, saves_time=saves_time, plain_downtime=plain

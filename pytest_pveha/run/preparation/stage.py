@@ -698,7 +698,7 @@ class Stage:
 
         danger = self._restart_stopped_production(evacuation)  # empty unless a restarted guest doesn't work
         try:
-            self.trials.repeat_before_return(node)
+            danger = self.trials.repeat_before_return(node) or danger
         except EvidenceError:
             pass  # the trials have finished, but the journal can't be written, which ends the run anyway
         except PvehaError as error:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from functools import partial
 
 from pytest_pveha.clock import heed_interrupt
-from pytest_pveha.errors import PreflightRefused, SiteError, Unreachable
+from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.ceph import NooutSet, OsdKilled, OsdLost, OsdNooutSet
 from pytest_pveha.faults.guest import GuestKilled, GuestMoved
@@ -17,8 +18,9 @@ from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.preparation.steps import Steps
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.staging.moves.open_changes import OpenChanges
+from pytest_pveha.staging.trials.attempts import against_return, attempt
 from pytest_pveha.staging.trials.trial import PlannedTrial
-from pytest_pveha.staging.trials.trial_run import TROUBLES, CarryAlone, TrialRun, told
+from pytest_pveha.staging.trials.trial_run import CarryAlone, TrialRun, told
 from pytest_pveha.terms.finding import Finding
 
 Checkpoint = Callable[[], None]
@@ -152,17 +154,19 @@ class Trials:
                 raise SiteError(told(error)) from error
             del self._aborted[trial.name]  # it has never worked here, so its abort doesn't block the move
 
-    def repeat_before_return(self, node: str) -> None:
-        """Repeat the outdated trials before production returns to the node. As part of an undo, they ignore a stop.
+    def repeat_before_return(self, node: str) -> str:
+        """Repeat the outdated trials on the node, and return why production must stay away; empty if it may return.
 
-        If each trial also finds all nodes unchanged, the next evacuation needn't repeat them.
+        As part of an undo, they ignore a stop. If each also finds all nodes unchanged, the next evacuation needn't
+        repeat them.
         """
         with self._changes.undoing():
-            self.repeat_due(node, checkpoint=lambda: None)
-        for trial in self.due():
-            if trial.name not in self._unchanged_everywhere:
-                return
-        self.mark_up_to_date()
+            for trial in self.due():
+                if why := against_return(node, self.results(), partial(self._attempt, trial, node, lambda: None)):
+                    return why
+        if all(trial.name in self._unchanged_everywhere for trial in self.due()):
+            self.mark_up_to_date()
+        return ""
 
     def repeat_early(self, node: str) -> None:
         """Do ``repeat_before_return`` beside the node's last test, whose verdict isn't known yet."""
@@ -194,21 +198,15 @@ class Trials:
         opening = TestOpen(step_id, trial.title, {}, trial.seconds(node), trial=True)
         description = f"{trial.name} trial on {node or 'all nodes'}"
 
-        results = []
+        results: list[Trial] = []
         with self._steps.announced(description), self._steps.recorded_as_test(opening) as write:
-            try:
-                for result in self._execute(trial, trial_run, node):
-                    results.append(result)
-                    self._record(trial, result, write)
-            except TROUBLES as error:
-                unknown = Trial(trial.name, trials.BROKE_OFF, node or "", Trial.UNKNOWN, (), detail=told(error))
-                results.append(unknown)
-                self._record(trial, unknown, write)
-                if not isinstance(error, PreflightRefused):
-                    self._aborted[trial.name] = error
-                    self._observer.tolerate(f"the {trial.name} trial broke off", error)
-            # No ``finally``: after any other error production comes first, and the run's end removes the guests.
-            trial_run.clear()
+
+            def record(result: Trial) -> None:
+                results.append(result)
+                self._record(trial, result, write)
+
+            if abort := attempt(trial.name, node, trial_run, partial(self._execute, trial, trial_run, node), record):
+                self._aborted[trial.name] = abort
         return results
 
     def _record(self, trial: PlannedTrial, result: Trial, write: Write) -> None:

@@ -38,14 +38,24 @@ from pytest_pveha.handles.storage import timed_reads
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.logbook.healer import take
 from pytest_pveha.logbook.journal import Journal, read
-from pytest_pveha.logbook.kinds import ChangeLine, FaultPlan, Note, ProductionLine, RunOpen, SnapshotLine, StageLine
+from pytest_pveha.logbook.kinds import (
+    ChangeLine,
+    FaultPlan,
+    Note,
+    OfferLine,
+    ProductionLine,
+    RunOpen,
+    SnapshotLine,
+    StageLine,
+    Trial,
+)
 from pytest_pveha.logbook.later_heals import changes_of_heals, read_with_heals
 from pytest_pveha.logbook.lease import Lease
-from pytest_pveha.logbook.open_runs import OpenRuns, left_down, open_runs, state_home
+from pytest_pveha.logbook.open_runs import OpenRuns, open_runs, state_home, unheard
 from pytest_pveha.logbook.operator_questions import OperatorInbox
 from pytest_pveha.observe.site_facts.renewals import unknown_certificates
 from pytest_pveha.staging.healing.heal_run import heal, run_id
-from pytest_pveha.terms.finding import in_words
+from pytest_pveha.terms.finding import Finding, in_words
 from pytest_pveha.terms.sealed import CHANGES
 
 Tell = Callable[[str], None]
@@ -77,6 +87,7 @@ def heal_site(
     accept: bool = False,
     release: bool = False,
     evidence: Evidence | None = None,
+    doubt: Callable[[Finding], None] = lambda finding: None,
 ) -> int:
     """Heal what earlier runs left on this site; return the number of runs that had left something.
 
@@ -87,6 +98,7 @@ def heal_site(
         raw: the inventory's text when the run began, in case the file has changed.
         accept: accept the differences from the original snapshot that remain when every fault is undone.
         release: let production return to a node that isn't proven after its update.
+        doubt: receives the warning about each restarted VM that we haven't heard since.
 
     Raises:
         SiteBusy: a run still uses the site.
@@ -125,6 +137,9 @@ def heal_site(
                         accept=accept,
                         release=release,
                     )
+                for path in run_dirs:
+                    for warning in unheard(read_with_heals(path)):
+                        doubt(warning)
             if evidence is not None:
                 evidence.close(declared, site)
         if evidence is not None:
@@ -327,8 +342,18 @@ def _heal_run(
     """Heal that run, and report it. Raises HealFailed or EvidenceError if that fails."""
     if not (path / "journal.jsonl").exists():
         raise EvidenceError(f"{path}: the run's journal is gone; look at the cluster, then remove its register")
-    heal(path, site, runs, by=by, within=declared.model.objectives.settle, tell=tell, accept=accept, release=release)
-    if warnings := left_down(read_with_heals(path)):
+    heal(
+        path,
+        site,
+        runs,
+        by=by,
+        within=declared.model.objectives.settle,
+        tell=tell,
+        accept=accept,
+        release=release,
+        never_touch=declared.never_touch,
+    )
+    if warnings := unheard(read_with_heals(path)):
         tell(f"{path}: healed, but {in_words(warnings, len(warnings))}")
     else:
         tell(f"{path}: healed, the cluster is as it {'is meant to be' if accept else 'was found'}")
@@ -426,6 +451,10 @@ def _rebuild_folder(declared: InventoryFile, site: Site, on_nodes: RunOnNodes, b
             Note(text, requested=sorted(requested or ())).write_to(journal.write)
         if (granted := on_nodes.about.get("granted_restarts")) is not None:
             ProductionLine(granted_restarts=granted).write_to(journal.write)
+        for result in on_nodes.about.get("passed_networks", ()):
+            journal.write(Trial.KIND, result)
+        for loss in on_nodes.about.get("lost_services", ()):
+            journal.write(OfferLine.KIND, loss)
         if "stage" in on_nodes.about:
             journal.write(StageLine.KIND, on_nodes.about["stage"])
         if on_nodes.changes:  # copies of the open changes, by the time of writing; the newest counts

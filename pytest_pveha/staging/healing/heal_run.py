@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import closing, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +26,8 @@ from pytest_pveha.observe.questions import Contact
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.staging.healing.direct_undos import open_undos, undo_all
 from pytest_pveha.staging.healing.failure_message import failure_message
+from pytest_pveha.staging.healing.home_trial import HomeTrial
+from pytest_pveha.staging.healing.lost_services import require_services_back
 from pytest_pveha.staging.healing.since_the_run import recall
 from pytest_pveha.staging.healing.site_as_found import accepted, heal_site
 from pytest_pveha.staging.moves.changes import Unproven, left_in, name_of
@@ -48,6 +51,7 @@ def heal(
     tell: Callable[[str], None],
     accept: bool = False,
     release: bool = False,
+    never_touch: Collection[str] = (),
 ) -> None:
     """Heal the run's faults, the most dangerous first, then the site. Clean up the nodes and the register.
 
@@ -58,6 +62,7 @@ def heal(
         tell: gets a text for each step.
         accept: accept what still differs from the site as found after all faults are healed.
         release: let production return to a node that isn't proven after its update.
+        never_touch: the nodes on which no test guest may run.
 
     Raises:
         HealFailed: a fault couldn't be healed, or this is another cluster. The register keeps the run.
@@ -67,9 +72,11 @@ def heal(
         _refuse_while_unproven(read_with_heals(run_dir))
     with _journal_writer(run_dir, site, by) as write_line:
         lines = read_with_heals(run_dir)
+        released: set[str] = set()
         if release:  # close those changes, so that nothing keeps production off their nodes
             for change in left_in(lines):
                 if isinstance(change, Unproven):
+                    released.add(change.node)
                     write_line(ChangeLine.KIND, ChangeLine(name_of(change), ChangeLine.THEIRS).to_json(), None)
             lines = read_with_heals(run_dir)
         # the heal's lines belong to this test
@@ -88,7 +95,8 @@ def heal(
         is_healed = False
         try:
             with observer.deferring_journal_errors():
-                _heal_all(observer, dead_men, run_dir, lines, within=within, tell=tell, accept=accept)
+                trial = HomeTrial(lines, never_touch, trusted=released)
+                _heal_all(observer, dead_men, run_dir, lines, trial, within=within, tell=tell, accept=accept)
                 is_healed = True
         except EvidenceError as error:
             if not is_healed:
@@ -139,6 +147,7 @@ def _heal_all(
     dead_men: DeadMen,
     run_dir: Path,
     lines: list[Line],
+    trial: HomeTrial,
     *,
     within: float,
     tell: Callable[[str], None],
@@ -157,7 +166,7 @@ def _heal_all(
     try:
         changes = OpenChanges(observer, dead_men, left_in(lines))
         with closing(changes.timers):
-            _undo_changes(changes, lines, within=0.0 if failed else within, accept=accept, unhealed=bool(failed))
+            _undo_changes(changes, lines, trial, within=0.0 if failed else within, accept=accept, unhealed=bool(failed))
     except HealFailed as error:
         failed.append(error)
     if failed:
@@ -175,6 +184,7 @@ def _heal_all(
     except HealFailed as error:
         raise _failure([error], observer, lines) from error
     compare_restarted(observer)
+    require_services_back(observer, accept=accept)
     for name, fired in dead_men.clear().items():
         record_fired(observer.write, name, fired)
     observer.questions.clear()
@@ -199,7 +209,9 @@ def _heal_faults(
     return failed
 
 
-def _undo_changes(changes: OpenChanges, lines: list[Line], *, within: float, accept: bool, unhealed: bool) -> None:
+def _undo_changes(
+    changes: OpenChanges, lines: list[Line], trial: HomeTrial, *, within: float, accept: bool, unhealed: bool
+) -> None:
     """Restore production and remove the test guests. Raises HealFailed if a change stays open.
 
     Args:
@@ -216,7 +228,11 @@ def _undo_changes(changes: OpenChanges, lines: list[Line], *, within: float, acc
         for line in (*changes.lines, StageLine()):
             line.write_to(observer.write)
     restore_production(
-        GuardedMoves(changes, {}), within, accept=accept, barred="a fault isn't healed" if unhealed else ""
+        GuardedMoves(changes, {}),
+        within,
+        accept=accept,
+        barred="a fault isn't healed" if unhealed else "",
+        try_home=partial(trial.objection, changes),
     )
     for left in remove_test_guests(changes):
         observer.tell(left, "")

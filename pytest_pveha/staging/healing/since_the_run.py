@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
+from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import ChangeLine, FaultPlan, NodeUpdate, Note, ProductionLine, RunOpen, SnapshotLine
-from pytest_pveha.logbook.open_runs import open_changes, open_faults, open_offers
+from pytest_pveha.logbook.open_runs import lost_offers, open_changes, open_faults, open_offers
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.routes import software_at_opening
 from pytest_pveha.observe.state.attribution import keep_places
@@ -19,11 +20,15 @@ def recall(observer: Observer, lines: Sequence[Line]) -> None:
     """Tell the observer what the run found and when, and what other people have done to guests."""
     observer.healed_run = _times(lines)
     observer.open_offers = open_offers(lines)
+    observer.lost_offers = lost_offers(lines)
     if not any(of_kind(lines, NodeUpdate)):  # after an update, the versions at the opening excuse no migration
         for _, opening in of_kind(lines, RunOpen):
             observer.found_software = software_at_opening(opening)
     for _, production in of_kind(lines, ProductionLine):
         observer.granted_restarts = production.granted_restarts
+    for _, plan in of_kind(lines, FaultPlan):
+        if plan.type == GuestMoved.__name__:
+            observer.moved_by_faults.add((str(plan.params.get("sid")), str(plan.params.get("target"))))
     for _, note in of_kind(lines, Note):
         keep_places(observer, note)
     for _, change in of_kind(lines, ChangeLine):

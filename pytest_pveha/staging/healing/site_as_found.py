@@ -299,8 +299,10 @@ def _request_repairs(
                 reasons_to_wait.add(why)
                 continue
             is_restarted = ha_state == "started" and (relocates or GuestId.of(sid).is_container)
-            if is_restarted and not (sid in site.guests.sids and site.guests[sid].test_guest):
-                Restarts(observer).before_stop({sid: guest.node})
+            is_production = not (sid in site.guests.sids and site.guests[sid].test_guest)
+            if is_restarted and is_production and (refused := Restarts(observer).before_stop({sid: guest.node})):
+                reasons_to_wait.update(refused.values())
+                continue
             move = site.cluster.relocate if relocates else site.cluster.migrate
             last_requests[sid] = attempt
             repairs.ask(_moving(sid, guest.node, was.node))

@@ -149,7 +149,8 @@ def _start_position(move: PlannedMove) -> float:
 def _shut_down(guarded_moves: GuardedMoves, guests: Sequence[PlannedMove], *, makes_room: bool) -> MoveTrouble:
     """Record the undo, then shut these guests down together and wait. The result names those that didn't stop."""
     changes = guarded_moves.changes
-    guarded_moves.restarts.before_stop({guest.sid: guest.source for guest in guests})
+    if refused := guarded_moves.restarts.before_stop({guest.sid: guest.source for guest in guests}):
+        return MoveTrouble(failed=refused)
     for guest in guests:
         before_shutdown(changes.observer, guest.sid, guest.source, guest.liveness)
     heed_interrupt(changes.observer.site.clock)

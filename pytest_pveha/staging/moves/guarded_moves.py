@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from pytest_pveha.clock import SECOND, heed_interrupt
@@ -195,7 +195,11 @@ class GuardedMoves:
             arrived = [watch.move for watch in watches if watch.responds and watch.is_on_target]
             batch = planned_moves.next_batch(waiting, arrived, at_once)
             waiting = [move for move in waiting if move not in batch]
-            self.restarts.before_stop({move.sid: move.source for move in batch if move.restarts})
+            if refused := self.restarts.before_stop({move.sid: move.source for move in batch if move.restarts}):
+                trouble.failed |= refused
+                batch = [] if leaving else _without_groups_of(refused, batch)
+            if not batch:
+                continue
             batch = self._fit_to_move(batch, trouble, leaving=leaving)
             if not batch:
                 continue
@@ -506,6 +510,12 @@ class GuardedMoves:
     def _note(self, text: str) -> None:
         Note(text).write_to(self._observer.write)
         self._observer.tell("", text)
+
+
+def _without_groups_of(sids: Collection[str], batch: Sequence[PlannedMove]) -> list[PlannedMove]:
+    """Return the batch without these guests, and without those that must stay with them."""
+    groups = {move.group for move in batch if move.sid in sids and move.group}
+    return [move for move in batch if move.sid not in sids and move.group not in groups]
 
 
 def _goal(move: PlannedMove) -> Goal:

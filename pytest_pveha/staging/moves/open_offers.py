@@ -30,7 +30,10 @@ def settle(observer: Observer, sid: str, warning: Finding | None = None, lost: S
         AuditLine(AUDIT, "no", warning.text, (warning,)).write_to(observer.write)
         observer.tell("", warning.text)
     if line := observer.open_offers.pop(sid, None):
-        replace(line, settled=True, warned=warning is not None, lost=lost).write_to(observer.write)
+        line = replace(line, settled=True, warned=warning is not None, lost=lost)
+        if lost is not None:
+            observer.lost_offers.append(line)
+        line.write_to(observer.write)
 
 
 def running_again(observer: Observer, line: OfferLine) -> tuple[str, float] | None:

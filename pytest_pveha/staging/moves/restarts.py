@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from ipaddress import ip_interface
@@ -12,18 +12,19 @@ from pytest_pveha.clock import SECOND, Deadline
 from pytest_pveha.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.network.services import Cards
-from pytest_pveha.logbook.kinds import Note, OfferLine
+from pytest_pveha.logbook.kinds import OfferLine
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.boot_watch import BootWatch
 from pytest_pveha.observe.comparison import STEADY
 from pytest_pveha.observe.condition import Condition, wait_until
+from pytest_pveha.observe.failover.mobility import would_stay_down
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import Offer, read_offer
 from pytest_pveha.observe.state.addresses import floated_away
 from pytest_pveha.staging.moves.open_offers import keep_open, new_line, running_again, settle
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.lists import listed
-from pytest_pveha.terms.move_harm import SERVICES_LOST, not_enabled
+from pytest_pveha.terms.move_harm import SERVICES_LOST
 
 PATIENCE: Final = 600.0
 """Seconds from a restarted guest's first response for which we wait for its system and its ports."""
@@ -60,10 +61,16 @@ class Restarts:
         self.last_advance = 0
         """When the latest service came back, of all the boots that are over (mono ns)."""
 
-    def before_stop(self, places: Mapping[str, str]) -> None:
+    def before_stop(self, places: Mapping[str, str], *, may_keep_running: Collection[str] = ()) -> dict[str, str]:
         """Record what these guests offer on these nodes. Of one that runs none of our programs, only probes will tell.
 
         A guest that isn't compared since its last stop keeps that reading, because it may lack a service now.
+
+        Args:
+            may_keep_running: the guests that a fault may not stop at all. They are never refused.
+
+        Returns:
+            the guests that must not stop, because a service would stay down, each with that sentence.
         """
         first_readings = {}
         for sid, node in places.items():
@@ -76,15 +83,17 @@ class Restarts:
                 first_readings[sid] = offer
         if first_readings:
             self._observer.pause(APART)
+        refused = {}
         for sid, offer in first_readings.items():
             lasting = offer.lasting(read_offer(self._observer, sid, places[sid]))
-            if lasting.not_enabled:
-                warning = not_enabled(sid, lasting.not_enabled)
-                Note(warning).write_to(self._observer.write)
-                self._observer.tell("", warning)
+            if lasting.would_stay_down and sid not in may_keep_running:
+                refused[sid] = f"we don't stop {sid}, because {would_stay_down(lasting.would_stay_down)}"
+                self.forget(sid)
+                continue
             offered = lasting.to_json()
             addresses = _as_rows(self._read_cards(sid, places[sid]))
             keep_open(self._observer, replace(new_line(self._observer, sid), offered=offered, addresses=addresses))
+        return refused
 
     def responds(self, sid: str, node: str) -> None:
         """Follow the rest of the guest's boot, if we have stopped it."""

@@ -53,6 +53,7 @@ def restore_production(
     accept: bool = False,
     barred: str = "",
     ask_moved: Callable[[], object] = lambda: None,
+    try_home: Callable[[str], str] = lambda home: "",
 ) -> None:
     """Start the guests that are down, move all home, and restore the settings. What fails stays an open change.
 
@@ -63,6 +64,7 @@ def restore_production(
         accept: leave the guests where they are, and close their changes as accepted.
         barred: why no guest may move, such as a fault that isn't healed.
         ask_moved: records what the guests have suffered while they were away.
+        try_home: tries a node that is in service just before its guests return, and returns why they must not.
     """
     changes = guarded_moves.changes
     with changes.undoing():
@@ -87,7 +89,7 @@ def restore_production(
             _accept(changes, [*changes.of(Moved), *changes.of(Silent), *changes.of(Unproven), *protecting])
         for home in sorted({move.home for move in changes.of(Moved)}):
             with _trying(changes, changes.of(Moved)), _protecting_after_error(changes, home):
-                _move_home(guarded_moves, home, why_none_may_move, maybe_moved_by_others | barred_by_version)
+                _move_home(guarded_moves, home, why_none_may_move, maybe_moved_by_others | barred_by_version, try_home)
         start_stopped(changes)
         _give_room_back(guarded_moves, {move.target for move in (*left_away, *changes.of(Moved))})
         if accept:
@@ -347,7 +349,9 @@ def _hold_for_older_homes(changes: OpenChanges) -> dict[str, str]:
     return reasons
 
 
-def _move_home(guarded_moves: GuardedMoves, home: str, danger: str, staying: Mapping[str, str]) -> None:
+def _move_home(
+    guarded_moves: GuardedMoves, home: str, danger: str, staying: Mapping[str, str], try_home: Callable[[str], str]
+) -> None:
     """Move the node's guests back, and record why any stays away. Failback stays off if it could then harm them.
 
     ``danger`` is a reason to move none. ``staying`` has the reasons for single guests.
@@ -364,7 +368,11 @@ def _move_home(guarded_moves: GuardedMoves, home: str, danger: str, staying: Map
         if unfit:
             keep_ha_away(changes, home, protects=True)
         staying = {**staying, **unfit}
-        trouble = _travel_home(guarded_moves, [move for move in free_to_go if move.sid not in unfit], home)
+        going = [move for move in free_to_go if move.sid not in unfit]
+        if going and (objection := try_home(home)):
+            trouble = MoveTrouble(unseen=objection)
+        else:
+            trouble = _travel_home(guarded_moves, going, home)
         moves = _still_away(changes, home)
     for move in moves:
         changes.failed(move, danger or _why_away(move.sid, trouble, staying))

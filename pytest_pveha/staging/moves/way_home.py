@@ -9,7 +9,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.failover import memory
-from pytest_pveha.observe.failover.mobility import untried_changes
+from pytest_pveha.observe.failover.mobility import against_boot
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.observe.storages import PATIENT
 from pytest_pveha.terms.guest_id import GuestId
@@ -42,7 +42,7 @@ class WayHome:
         yield from self._lost_storages(row)
         yield from self._facts.missing(row.sid, self._home)
         if restarts:
-            yield from (obstacle.why for obstacle in untried_changes(self._facts, row.sid))
+            yield from (obstacle.why for obstacle in against_boot(self._facts, row.sid))
         else:
             yield from self._lost_features(row)
         yield from self._lack_of_memory(row)

@@ -54,6 +54,7 @@ class _Result(NamedTuple):
     detail: str
     peer: str = ""
     """A node whose frames should arrive, and don't."""
+    only_mtu_unknown: bool = False
 
 
 class _Standing(NamedTuple):
@@ -72,8 +73,8 @@ def judge(
         name = str(network.link)
         case = _Case(network, networks, received, {result.node for result in passed if result.subject == name})
         for node in sorted({*network.ports, *network.unplugged, *network.left_out}):
-            outcome, detail, peer = case.result(node)
-            yield Trial("network", name, node, outcome, tuple(network.guests), detail, peer)
+            outcome, detail, peer, only_mtu = case.result(node)
+            yield Trial("network", name, node, outcome, tuple(network.guests), detail, peer, only_mtu_unknown=only_mtu)
 
 
 def lost_by_move(results: Iterable[Trial], sid: str, home: str, target: str) -> list[str]:
@@ -106,8 +107,10 @@ class _Case:
         if not peers[node]:
             return _Result(Trial.UNKNOWN, f"no test guest on another node exchanged frames with the one on {node}")
         if (mtu := network.ports[node].mtu) < network.mtu:
-            return _Result(Trial.UNKNOWN, f"the bridge has an MTU of {mtu} on {node}, and guests have {network.mtu}")
-        return self._at_full_size(node, [peer for peer in peers[node] if network.ports[peer].mtu == network.mtu])
+            result = _Result(Trial.UNKNOWN, f"the bridge has an MTU of {mtu} on {node}, and guests have {network.mtu}")
+        else:
+            result = self._at_full_size(node, [peer for peer in peers[node] if network.ports[peer].mtu == network.mtu])
+        return result._replace(only_mtu_unknown=result.outcome == Trial.UNKNOWN)
 
     def _silent(self, node: str, missed: Sequence[str], *, anywhere: bool) -> _Result:
         """Judge a node that exchanges no frames with ``missed``. It fails only on evidence that frames should pass.

@@ -134,10 +134,13 @@ class TrialRun:
 
     def clear(self) -> None:
         """Remove the guests. Raises HealFailed; the run's end then tries again."""
-        guests = list(self._guests.values())
+        self.remove(list(self._guests.values()))
+        self._guests.clear()
+
+    def remove(self, guests: Sequence[OwnGuest]) -> None:
+        """Remove these guests of this trial or an earlier one. Raises HealFailed."""
         with self._changes.undoing():
             for left in remove(self.observer, guests, self.run_id):
                 Note(left).write_to(self.observer.write)
                 self.observer.tell("", left)
             self._changes.close(*map(Created, guests))
-        self._guests.clear()

@@ -21,7 +21,7 @@ from pytest_pveha.sim.world.model import Guest
 from pytest_pveha.sim.world.world import World
 from pytest_pveha.terms.guest_id import GuestId
 from tests.oracle.records import KILLED
-from tests.proof.generated.first_nights import LIMIT, signed
+from tests.proof.generated.first_nights import LIMIT, signed, tells_of_lost_service
 from tests.proof.generated.histories import changes
 from tests.proof.generated.histories.owner import INSTALL
 from tests.support.in_process import commands
@@ -40,7 +40,6 @@ _SLOW = [{"port": 8080, "late": 70}]
 _PRINTED = re.compile(r"^ +pveha ((?:run|update|heal) .*?)(?:   \(.*)?$", re.MULTILINE)
 _ALARM = re.compile(r"DOWN NOW|MAY BE DOWN|came back from our restart without|heard no ARP packet")
 _MOST_COMMANDS = 4
-_ACCEPTED = (0, 10)
 
 
 @dataclass(frozen=True)
@@ -104,7 +103,7 @@ class Administrator:
         self._began = site.call(_seconds)
 
     def play_to_the_end(self) -> Outcome:
-        assert self._is_over(self._type(*self._setting.command)), self._typed
+        assert self._is_over(self._type_and_accept_loss(*self._setting.command)), self._typed
         return self._outcome()
 
     def play_interrupted(self, case: Case, whole: Outcome) -> Outcome:
@@ -116,21 +115,27 @@ class Administrator:
         ended = self._type(*self._setting.command)
         self._site.call(_call_off)
         self._site.call(wait, case.unnoticed)
+        if tells_of_lost_service(ended):
+            ended = self._type_and_accept_loss(*self._next_command(self._type("heal", SITE, "--accept")))
         for _ in range(_MOST_COMMANDS):
             if ended.returncode == KILLED:
-                ended = self._type("heal", SITE)
+                ended = self._type_and_accept_loss("heal", SITE)
             elif self._is_over(ended):
                 return self._outcome()
-            ended = self._type(*self._next_command(ended))
+            ended = self._type_and_accept_loss(*self._next_command(ended))
         raise AssertionError(f"The printed commands lead nowhere: {self._typed}")
 
     def _is_over(self, ended: Ended) -> bool:
         """Return whether the command has succeeded, or its record only lacks what no run can prove."""
         if ended.returncode != 6 or "= acceptance record =" not in ended.output:
-            return ended.returncode in _ACCEPTED
+            return ended.returncode == 0
         record = json.loads(max(self._site.reports.glob("*/acceptance/*/acceptance.json")).read_text())
         states = {row["state"] for row in record["completeness"]["requirements"]}
         return "can't be proven here" in states and states.isdisjoint({"failed", "not proven yet"})
+
+    def _type_and_accept_loss(self, *words: str) -> Ended:
+        ended = self._type(*words)
+        return self._type("heal", SITE, "--accept") if tells_of_lost_service(ended) else ended
 
     def _next_command(self, ended: Ended) -> list[str]:
         """Return the printed command, or else the first one again. A heal can't print that of an update."""

@@ -16,7 +16,7 @@ from pytest_pveha.sim.world.model import Guest
 from pytest_pveha.sim.world.world import World
 from tests.oracle import signed_record
 from tests.oracle.truth import Spell, Truth
-from tests.proof.generated.first_nights import LIMIT, access, signed
+from tests.proof.generated.first_nights import LIMIT, access, signed, tells_of_lost_service
 from tests.proof.generated.histories.trials import try_failures
 from tests.support.lasting_site import SITE, LastingSite
 from tests.support.one_run import ordered_run
@@ -93,6 +93,9 @@ class FirstAcceptance:
         self._log("pytest -m destructive", ended)
         self.run = run = signed_record.TypedRun(Spell(begin, self._now()), ended.returncode)
         self.hours = (run.spell.end - begin) / 3600
+        if tells_of_lost_service(ended):
+            self._type("heal", SITE, "--accept")
+            ended = self._type("acceptance", SITE)
         rows = self._record()["completeness"]["requirements"]
         self.recorded = {row["id"]: row["why"] for row in rows if row["state"] != "proven"}
         self.proven = {row["id"] for row in rows if (row["kind"], row["state"]) == ("guest", "proven")}

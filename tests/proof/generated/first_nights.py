@@ -23,7 +23,7 @@ from pytest_pveha.handles.sim_client.process import start
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.logbook.journal import Line, read
 from tests import oracle
-from tests.oracle.records import Command
+from tests.oracle.records import DIRTY, Command
 from tests.proof.generated.healthy_site import Site
 from tests.support.warm_start import Ended, run
 from tests.support.whole_run import Place
@@ -139,6 +139,11 @@ def _complete(site: Site, here: Place) -> None:
     for name in site.outlets:
         inventory["nodes"][name]["pdu"] = {"off": ["true"], "on": ["true"]}
     YAML().dump(inventory, here.folder / REAL)
+
+
+def tells_of_lost_service(ended: Ended) -> bool:
+    """Return whether a run or a heal has left the cluster dirty, because a guest lacks a service since its restart."""
+    return ended.returncode == DIRTY and "Start what is missing, and make it" in " ".join(ended.output.split())
 
 
 def signed(plan: str) -> str:

@@ -128,15 +128,15 @@ def test_a_nodes_gap_names_the_guest_that_rejects_the_site_before_a_permission(t
     assert {node: why.code for node, why in unproven} == {"pve1": reason}
 
 
-def test_a_plan_names_a_service_that_isnt_enabled_before_it_may_restart_its_guest(tmp_path) -> None:
+def test_a_plan_offers_no_restart_of_a_guest_whose_service_isnt_enabled(tmp_path) -> None:
     by_hand = {"services": [{"port": 0, "starts": "by hand"}]}
     site = Moving(tmp_path, sized(110, 1, ha=True, **by_hand), sized(111, 1, **by_hand), *OTHERS)
     site.blocks["guests"] = [{"id": "vm:110", "tier": "gold"}]
     site.site = replace(site.site, guests=Guests([Guest("vm:110", "gold", None, (), agent=True)]))
     staging = Staging(emptied=(site.evacuations().assuming("pve1", Allowance()),))
     offers = replace(offers_for(site), asked=Plan("covering", [], staging=staging))
-    (offer,) = offers.to_time_boots([]).offers
-    assert ("worker.service" in offer.obstacle, offer.plain_downtime) == (True, "")
+    restarts = offers.to_time_boots([])
+    assert (restarts.offers, "systemctl enable worker.service" in restarts.withheld["vm:110"]) == ([], True)
 
     price = Price((GuestPrice(id="vm:110", migrations=2), GuestPrice(id="vm:111", restarts=1)))
     (warning,) = services_not_enabled(offers.observer, replace(run_plan(), price=price), offers.rates.scene)

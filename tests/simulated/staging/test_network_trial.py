@@ -2,16 +2,25 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 
 from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.safety.dead_man import DeadMen
+from pytest_pveha.faults.safety.runs_on_nodes import remembered
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.network.ring_cards import RingWiring
+from pytest_pveha.logbook.journal import read
 from pytest_pveha.logbook.kinds import FaultInject, Trial
+from pytest_pveha.logbook.open_runs import OpenRuns
+from pytest_pveha.observe.state.snapshot import take
+from pytest_pveha.run.heal_register import HealRegister
 from pytest_pveha.sim.defects.site import Site
 from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.sim.world.frames import Frames
+from pytest_pveha.staging.healing.heal_all import _rebuild_folder
+from pytest_pveha.staging.healing.home_trial import passed_networks
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.provision.batches import Batch
 from pytest_pveha.staging.trials import frames
@@ -359,3 +368,62 @@ def test_a_node_that_has_lost_a_vlan_gets_no_production_back():
     night.end()
     assert HOME not in night.told("guest_migrated", "node")
     assert VLAN in night.stage.harm
+
+
+def test_a_heal_brings_production_home_only_when_the_lost_vlan_is_repaired():
+    night = night_with_the_trial()
+    night.empty()
+    broken = {HOME}
+    night.sim.replace("guest_reachable", lambda usual, one, node: usual and node.name not in broken)
+    assert night.heal() == ["moved vm:110"]
+    assert (HOME in night.told("guest_migrated", "node"), night.harm) == (False, [])
+    assert VLAN in night.changes.lines[0].why
+    broken.clear()
+    assert (night.heal(), night.where(110)) == ([], HOME)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("way_home", [Night.end, Night.heal])
+def test_production_stays_away_if_no_test_guest_starts_at_home(monkeypatch, way_home):
+    night = night_with_the_trial()
+    night.empty()
+    lose_vlan_in_a_fault(night)
+    monkeypatch.setattr(TrialRun, "silence", lambda _, one, node: "it is silent" if node == HOME else "")
+    assert way_home(night) == ["moved vm:110"]
+
+
+@pytest.mark.slow
+def test_a_heal_first_removes_the_guests_of_a_trial_that_was_cut_off():
+    night = night_with_the_trial()
+    night.empty()
+    (trial,) = night.stage.trials.planned
+    list(trial.run(TrialRun(night.changes, (), lambda: None), HOME))
+    at_each_start = []
+    night.sim.on("guest_started", lambda *_: at_each_start.append(len(night.world.guests)))
+    guests_with_one_trial = len(night.world.guests)
+    assert night.heal() == []
+    assert max(at_each_start) == guests_with_one_trial
+
+
+@pytest.mark.slow
+def test_a_larger_mtu_on_the_other_nodes_does_not_keep_production_away():
+    night = Night(guest(110, vlan=30))
+    night.sim.replace("bridge_mtu", lambda mtu, node: mtu if node.name == HOME else 9000)
+    night.stage.trials.planned = (NetworkTrial.plan(TrialSurvey(night.site)),)
+    night.stage.run_trials()
+    night.empty()
+    assert night.heal() == []
+
+
+def test_a_heal_from_another_machine_learns_the_passed_networks_from_the_nodes(monkeypatch, tmp_path):
+    monkeypatch.setenv("PVEHA_STATE", str(tmp_path))
+    night = Night()
+    journal = SimpleNamespace(folder=tmp_path, lines=night.lines)
+    register = HealRegister(night.inventory, OpenRuns(tmp_path), journal, DeadMen(night.site, RUN), lambda: None)
+    register.found(take(night.observer))
+    register.keep()
+    passed = Trial("network", VLAN, HOME, Trial.PASSED)
+    passed.write_to(night.observer.write)
+    register.keep()
+    folder = _rebuild_folder(night.inventory, night.site, remembered(night.site)[RUN], "pveha heal")
+    assert [result.to_json() for result in passed_networks(read(folder / "journal.jsonl"))] == [passed.to_json()]

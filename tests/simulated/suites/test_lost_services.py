@@ -11,8 +11,7 @@ from tests.support.whole_run import place, run
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("file_in_process")]
 
 
-def test_a_service_that_fails_after_a_power_cut_is_named_and_leaves_its_guest_unproven() -> None:
-    """The guests respond to their probes in time, so the cluster itself has passed."""
+def test_a_service_that_fails_after_a_power_cut_leaves_the_cluster_dirty_and_its_guest_unproven() -> None:
     guests = [{"id": "vm:101", "services": [{"port": 5432, "starts": "fails"}]}]
     with place() as here:
         outcome = run(here.inventory(guests=guests), here, "-k", "test_power_loss_of_one_node")
@@ -20,7 +19,7 @@ def test_a_service_that_fails_after_a_power_cut_is_named_and_leaves_its_guest_un
     lost = {finding["subject"] for finding in findings if finding["code"] == "services-lost-by-restart"}
     rows = {row["guest"]: row for row in outcome.verdict["come_back"]["guests"]}
     boot = rows.pop("vm:101")["boot"]
-    assert (outcome.exit_code, lost, boot["services"]["closed"]) == (10, {"vm:101"}, [5432]), outcome.output
+    assert (outcome.exit_code, lost, boot["services"]["closed"]) == (7, {"vm:101"}, [5432]), outcome.output
     assert re.search(
         r"DOWN NOW: .* port 5432 and service-5432.service in [^.]*vm:101", " ".join(outcome.output.split())
     )

@@ -23,7 +23,8 @@ def said(left: SiteAtEnd = AS_FOUND, without: tuple[str, ...] = (), *, lost: boo
     declared = SimpleNamespace(path=Path("site.yml"), updating=False)
     state = {"dirty": False, "registered": False} | state
     run: Any = SimpleNamespace(journal=SimpleNamespace(lines=lines), declared=declared, **state)
-    verdict: Any = SimpleNamespace(left=left, may_have_left_down=lost)
+    run.observer = SimpleNamespace(lost_offers=["ct:110"] if lost else [])
+    verdict: Any = SimpleNamespace(left=left, unheard=[])
     return site_afterwards(run, verdict).text
 
 
@@ -33,7 +34,9 @@ def test_a_site_that_is_as_found_is_healed() -> None:
 
 
 def test_a_site_whose_guest_has_lost_a_service_is_not_called_as_found() -> None:
-    assert "not every guest is back" in said(lost=True)
+    text = said(lost=True, dirty=True, registered=True)
+    assert text.startswith("The cluster is NOT as it was found")
+    assert "pveha heal" in text
 
 
 @pytest.mark.parametrize(

@@ -68,6 +68,12 @@ def test_an_offer_stays_open_until_it_is_whole_or_its_loss_is_sealed(reports: Re
     assert reports.taken_over() == [line.to_json() for line in expected]
 
 
+@pytest.mark.parametrize("is_sealed", [True, False])
+def test_a_loss_that_is_over_is_not_compared_again(reports: Reports, is_sealed: bool) -> None:
+    reports.add(OPEN, LOST, OfferLine(SID, settled=True, loss_is_over=True), sealed=is_sealed)
+    assert reports.taken_over() == []
+
+
 def test_a_loss_is_taken_over_only_once(reports: Reports) -> None:
     reports.add(OPEN, LOST, sealed=False)
     reports.add(WITH_ITS_LOSS, LOST, sealed=True)

@@ -15,6 +15,7 @@ from tests.oracle import services
 from tests.oracle.services import Return
 from tests.oracle.signed_record import Record
 from tests.proof.generated.first_acceptance import FirstAcceptance
+from tests.proof.generated.first_nights import tells_of_lost_service
 from tests.proof.generated.histories.owner import Owner
 from tests.proof.generated.needs import changes
 from tests.support.lasting_site import SITE
@@ -86,6 +87,11 @@ class OwnerWithNeeds(Owner):
         self.site.write_inventory(inventory)
         ended = ordered_run(self.site)
         self._log(ended.output)
+        if tells_of_lost_service(ended):
+            self.type("heal", SITE, "--accept")
+            self._pause()
+            self.record = self._write_record()
+            return
         (written,) = self.site.reports.glob("*/acceptance/*/acceptance.json")
         self.record = Record(json.loads(written.read_bytes()), ended.returncode)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from contextlib import nullcontext
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -18,6 +19,7 @@ from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.evacuations import Evacuations
 from pytest_pveha.run.preparation import Stage
 from pytest_pveha.sim.defects.site import Site
+from pytest_pveha.staging.healing.home_trial import HomeTrial
 from pytest_pveha.staging.moves.changes import left_in
 from pytest_pveha.staging.moves.guarded_moves import GuardedMoves
 from pytest_pveha.staging.moves.late_comparison import compare_restarted
@@ -96,7 +98,8 @@ class Night:
         """Undo what the journal has, as another process does, and return the same."""
         self.changes = OpenChanges(Observer(self.site, self._write), DeadMen(self.site, RUN), left_in(self.lines))
         self.changes.observer.open_offers = open_offers(self.lines)
-        restore_production(GuardedMoves(self.changes, {}), 300, **how)
+        try_home = partial(HomeTrial(self.lines).objection, self.changes)
+        restore_production(GuardedMoves(self.changes, {}), 300, try_home=try_home, **how)
         remove_test_guests(self.changes)
         compare_restarted(self.changes.observer)
         return sorted(line.change for line in self.changes.lines)

@@ -7,7 +7,8 @@ from dataclasses import replace
 import pytest
 
 from pytest_pveha.faults.catalogue import Faults
-from pytest_pveha.faults.fault import Fault
+from pytest_pveha.faults.fault import Fault, params
+from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.faults.shell_fault import ShellFault
@@ -45,14 +46,36 @@ def migrate(night: Night, *targets: str) -> None:
         assert night.where(101) == target
 
 
-@pytest.mark.parametrize(("keeps_migrations", "node"), [(True, "pve3"), (False, "pve1")])
-def test_a_migration_without_a_request_stays_if_no_fault_can_have_caused_it(keeps_migrations: bool, node: str) -> None:
+@pytest.mark.parametrize("by", ["the run", "pveha heal"])
+@pytest.mark.parametrize("keeps_migrations", [True, False])
+def test_a_migration_by_ha_manager_stays(keeps_migrations: bool, by: str) -> None:
     night, found = night_with()
     night.world.crm_command("pve1", "migrate vm:101 pve3")
     night.site.clock.sleep(25)
-    heal_site(night.observer, found, 300, keeps_migrations=keeps_migrations)
-    heal_site(healer(night, "pveha heal"), found, 300)
-    assert night.where(101) == node
+    heal_site(healer(night, by), found, 300, keeps_migrations=keeps_migrations)
+    assert night.where(101) == "pve3"
+
+
+@pytest.mark.parametrize("by", ["the run", "pveha heal"])
+def test_a_migration_that_a_fault_has_asked_for_is_undone(by: str) -> None:
+    night, found = night_with()
+    fault = GuestMoved("vm:101", "pve1", "pve3", alive=True)
+    FaultPlan("move-1", type(fault).__name__, params(fault)).write_to(night.observer.write)
+    fault.inject(night.observer)
+    night.site.clock.sleep(60)
+    assert night.where(101) == "pve3"
+    heal_site(healer(night, by), found, 300)
+    assert night.where(101) == "pve1"
+
+
+def test_a_stop_by_ha_manager_and_a_setting_by_pct_set_stay_in_a_fault() -> None:
+    night, found = night_with(guest(120, kind="ct", ha=True))
+    night.resource("ct:120")["state"] = "stopped"
+    night.sim.replace("guest_config", lambda own, one: own | {"cores": "7"} if one.vmid == 120 else own)
+    lose_power(night, found, "pve1")
+    heal_site(night.observer, found, 600)
+    assert (night.where(101), night.where(120)) == ("pve1", None)
+    assert compare(night.observer, found, take_with_retries(night.observer)).differences == []
 
 
 @pytest.mark.parametrize("state", ["started", "stopped"])

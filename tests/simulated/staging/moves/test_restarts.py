@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import Interrupted
+from pytest_pveha.errors import HealFailed, Interrupted, PreflightRefused
+from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.handles.guests.guest import Guest as WatchedGuest
 from pytest_pveha.logbook.kinds import BootLine, Seen, Services
-from pytest_pveha.logbook.open_runs import open_offers
+from pytest_pveha.logbook.open_runs import lost_offers, open_offers
+from pytest_pveha.observe.site_facts.move_facts import MoveFacts
+from pytest_pveha.scenario.restarted_guests import RestartedGuests
+from pytest_pveha.sim.world import guest_services
 from pytest_pveha.sim.world.guest_services import EARLY, serves_all
 from pytest_pveha.sim.world.model import Guest
+from pytest_pveha.staging.healing.lost_services import require_services_back
+from pytest_pveha.staging.healing.since_the_run import recall
 from pytest_pveha.staging.moves.restarts import PATIENCE
-from tests.simulated.staging.moves.night_kit import Night, guest, local
+from tests.simulated.staging.moves.night_kit import HOME, Night, guest, local
 from tests.support.moves_kit import CONSENT
 
 pytestmark = pytest.mark.slow
@@ -53,8 +61,8 @@ def test_a_failed_unit_is_named_at_once() -> None:
     assert since_its_start(night, night.site.clock.now().mono) < PATIENCE / 4
 
 
-def test_a_guest_that_was_shut_down_loses_the_service_that_somebody_started_by_hand() -> None:
-    night = Night(local(110, services=[{"port": 8080, "starts": "by hand"}]))
+def test_a_guest_that_was_shut_down_is_compared_too() -> None:
+    night = Night(local(110, services=[{"port": 8080, "starts": "fails"}]))
     night.empty()
     assert night.end() == []
     assert boots(night)[0].services.missing == ["port 8080", "service-8080.service"]
@@ -67,11 +75,11 @@ WINDOWS = {"settings": [("ostype", "win11")]}
 @pytest.mark.parametrize(
     ("service", "system", "missing"),
     [
-        ({"port": 1812, "protocol": "udp", "starts": "by hand"}, {}, ["UDP port 1812", "service-1812.service"]),
+        ({"port": 1812, "protocol": "udp", "starts": "fails"}, {}, ["service-1812.service", "UDP port 1812"]),
         ({"port": 0, "starts": "crashes"}, {}, ["worker.service"]),
         ({"port": 0, "starts": "crashes"}, WINDOWS, ["worker"]),
         ({"port": 5432, "starts": "on loopback"}, {}, ["port 5432 (open only on loopback)"]),
-        ({"port": 50000, "starts": "by hand"}, {}, ["service-50000.service"]),
+        ({"port": 50000, "starts": "fails"}, {}, ["service-50000.service"]),
         ({"port": 50000, "needs": "vm:999"}, {}, ["the port of service-50000.service"]),
         ({"port": 8080, "held_by": "docker", "starts": "by hand"}, {}, ["port 8080"]),
     ],
@@ -112,21 +120,61 @@ def test_what_we_cant_ask_is_neither_lost_nor_seen(service: dict, seen_less: dic
     assert (services.is_complete, night.harm) == (False, [])
 
 
-def test_people_hear_of_a_service_that_isnt_enabled_while_it_still_runs() -> None:
-    night, told = Night(guest(110, ha=True, services=[{"port": 0, "starts": "by hand"}]), blocks=RESTART), []
+BY_HAND = [{"port": 0, "starts": "by hand"}]
 
-    def tell(waiting_for: str, saw: str) -> None:
-        if "systemctl enable" in saw and "worker.service" in saw:
-            told.append(night.told("guest_process_stop"))
 
-    night.observer.tell = tell
+@pytest.mark.parametrize("is_seen_early", [True, False], ids=["in the plan", "just before the stop"])
+@pytest.mark.parametrize("kind", [{"kind": "ct"}, {"storage": "local-lvm"}], ids=["restart", "shutdown"])
+def test_no_guest_stops_whose_running_service_isnt_enabled(monkeypatch, kind: dict, is_seen_early: bool) -> None:
+    if not is_seen_early:
+        monkeypatch.setattr(MoveFacts, "not_enabled", lambda facts, sid: ())
+    night = Night(guest(110, services=BY_HAND, **kind))
+    with pytest.raises(PreflightRefused, match=r"systemctl enable worker\.service"):
+        night.empty()
+    assert (night.end(), night.told("guest_process_stop")) == ([], [])
+
+
+def test_a_vm_whose_service_isnt_enabled_migrates_live_although_it_may_restart() -> None:
+    night = Night(guest(110, ha=True, services=BY_HAND), blocks=RESTART)
     night.empty()
-    assert told[0] == []
+    assert (night.told("guest_migrated"), boots(night)) == ([110], [])
+
+
+def test_no_fault_crashes_a_guest_whose_running_service_isnt_enabled() -> None:
+    night = Night(guest(110, ha=True, services=BY_HAND), watched=[WatchedGuest("vm:110", "gold", None, (), agent=True)])
+    with pytest.raises(PreflightRefused, match=r"systemctl enable worker\.service"):
+        RestartedGuests(night.observer).before(PowerCut(HOME))
+
+
+@pytest.mark.parametrize("ending", ["somebody starts it", "somebody accepts it"])
+def test_a_lost_service_keeps_the_cluster_dirty_even_after_the_next_restart(ending: str) -> None:
+    night = Night(guest(110, kind="ct", ha=True, services=[{"port": 5432, "starts": "fails"}]), blocks=CLEAN_STOP)
+    night.empty()
+    assert night.end() == []
+    recall(night.observer, night.lines)
+    with pytest.raises(HealFailed, match="ct:110 still lacks port 5432"):
+        require_services_back(night.observer)
+    if ending == "somebody starts it":
+        container = night.world.guests[110]
+        container.spec = replace(container.spec, services=(replace(container.spec.services[0], starts="yes"),))
+    require_services_back(night.observer, accept=ending == "somebody accepts it")
+    assert lost_offers(night.lines) == []
+
+
+@pytest.fixture(autouse=True)
+def _name_keepalived(monkeypatch) -> None:
+    usual = guest_services._name_of
+
+    def name_of(world, vm: Guest, service) -> str:
+        has_address = any(other.port == 443 for other in vm.spec.services)
+        return "keepalived.service" if has_address and not service.port else usual(world, vm, service)
+
+    monkeypatch.setattr(guest_services, "_name_of", name_of)
 
 
 def keepalived(*, returns: bool, starts: str = "by hand") -> Night:
     """Return a VM that has a floating address. Its service on port 443 doesn't come back from a restart."""
-    night = Night(guest(110, ha=True, services=[{"port": 443, "starts": starts}]), blocks=RESTART)
+    night = Night(guest(110, ha=True, services=[{"port": 0}, {"port": 443, "starts": starts}]), blocks=RESTART)
 
     def floating(_: object, vm: Guest) -> tuple[str, ...]:
         is_master = returns or all(process.is_from_before for process in vm.processes.values())
@@ -140,7 +188,9 @@ def test_a_service_that_moves_with_a_floating_address_is_neither_lost_nor_seen()
     night = keepalived(returns=False)
     night.empty()
     (boot,) = boots(night)
-    services = Services([22, 80], compared=True, moved=[443], running=OF_SYSTEM, unseen=["service-443.service"])
+    services = Services(
+        [22, 80], compared=True, moved=[443], running=["keepalived.service", *OF_SYSTEM], unseen=["service-443.service"]
+    )
     assert (boot.ended, boot.services, night.harm) == (True, services, [])
     assert not boot.services.is_complete
     assert since_its_start(night, night.site.clock.now().mono) < PATIENCE / 2
@@ -250,7 +300,7 @@ def interrupt_in_its_boot(night: Night, *, unnoticed: float = 0) -> None:
 
 
 @pytest.mark.parametrize("ending", [Night.end, Night.heal])
-@pytest.mark.parametrize(("service", "harm"), [({"starts": "by hand"}, [(LOST, "ct:110")]), ({"late": 200}, [])])
+@pytest.mark.parametrize(("service", "harm"), [({"starts": "fails"}, [(LOST, "ct:110")]), ({"late": 200}, [])])
 def test_after_an_interruption_a_guest_is_compared_with_its_first_offer(ending, service: dict, harm: list) -> None:
     night = Night(guest(110, kind="ct", ha=True, services=[{"port": 5432, **service}]), blocks=CLEAN_STOP)
     interrupt_in_its_boot(night)
