@@ -8,6 +8,7 @@ from xml.etree import ElementTree
 
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import Unproven, Verdict
+from pytest_pveha.judge.updated_versions import NODES_LEFT
 from pytest_pveha.results.report import results
 from pytest_pveha.results.report.values import read_test
 from pytest_pveha.terms import words
@@ -64,7 +65,8 @@ def entries(verdict: Verdict, failed_tests: Collection[str]) -> Iterator[Entry]:
         if test.id not in failed_tests and _needs_entry(test):
             yield _entry(test, verdict)
     reasons = _reasons_of_run(verdict)
-    if any(reason.finding and _has_failed(reason.finding.verdict) for reason in reasons):
+    findings = [reason.finding for reason in reasons if reason.finding]
+    if any(_has_failed(finding.verdict) or finding.code == NODES_LEFT.name for finding in findings):
         yield _entry_of_run(verdict)
     for row in verdict.updated_nodes:
         # the update has stopped in the middle of this node's turn

@@ -12,7 +12,7 @@ import pytest
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.results.comparison.baseline import choose
 from pytest_pveha.results.history.entry import entry
-from pytest_pveha.results.report import files
+from pytest_pveha.results.report import files, junit
 from pytest_pveha.results.report.findings import findings
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.terminal import summary_lines
@@ -183,6 +183,7 @@ def test_an_update_is_not_proven_if_the_window_leaves_one_of_its_nodes(selected:
     entries += [Entry("update.node", {"node": "pve1", "state": "done"}), accepted_run()[-1]]
     verdict = judge(chained(entries))
     assert verdict.exit_code == code
+    assert [case.name for case in junit.entries(verdict, ()) if case.failure] == (["run"] if code else [])
     assert ("no time for pve2" in summary_lines(StoredRun.read(verdict.to_json()))[-1]) == bool(code)
 
 
