@@ -20,6 +20,7 @@ from pytest_pveha.errors import PvehaError, printable
 from pytest_pveha.faults import update_command
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.judge.stored_verdict import Verdict
+from pytest_pveha.judge.updated_versions import NODES_LEFT
 from pytest_pveha.logbook.journal import of_kind, read
 from pytest_pveha.logbook.kinds import FaultInject, NodeUpdate, RunClose
 from pytest_pveha.logbook.open_runs import open_changes, open_faults
@@ -267,7 +268,7 @@ def _how_to_finish_update(run: Run, verdict: Verdict) -> list[str]:
     if rebalancing.is_left_off(run.journal.lines):
         lines.append(f"{rebalancing.STAYS_OFF}.")
     if _is_updating(run, verdict):
-        when = "with the other nodes" if verdict.exit_code == 0 else "after the repair"
+        when = "after the repair" if _needs_a_repair(verdict) else "with the other nodes"
         lines += [f"to continue the update {when}:", f"  {printable(_command_to_continue_update())}"]
     if run.stage.servicing.distrusted:
         lines += [
@@ -279,6 +280,14 @@ def _how_to_finish_update(run: Run, verdict: Verdict) -> list[str]:
         else:
             lines.append("Repair that node soon. If another node fails, HA may still recover guests to it.")
     return lines
+
+
+def _needs_a_repair(verdict: Verdict) -> bool:
+    """Return whether anything but the end of its window has kept the update from being accepted."""
+    is_out_of_time = any(part.finding and part.finding.code == NODES_LEFT.name for part in verdict.not_proven)
+    if is_out_of_time:
+        return verdict.verdict != "not proven"
+    return verdict.exit_code != 0
 
 
 def how_to_boot_old_kernel(row: NodeUpdate, *, stayed_down: bool) -> list[str]:
