@@ -42,6 +42,7 @@ from pytest_pveha.terms.estimates import as_range
 from pytest_pveha.terms.expectations import REBOOT_ENDS
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.refusals import RESTORE_DENIED
 from pytest_pveha.terms.updates import FINISHED, TO_REPAIR, WATCH, has_another_kernel
 
 FAILED = 1
@@ -222,11 +223,14 @@ def _how_to_sign(run: Run, arguments: Sequence[str]) -> NextStep:
 def _how_to_continue(run: Run, verdict: Verdict, arguments: Sequence[str], folder: Path) -> list[NextStep]:
     """Return the step that continues with the selected tests that weren't accepted; nothing if there are none."""
     selected = {row["id"] for row in run.asked.selected}
-    open_verdicts = [word for test, word in rest.left(verdict.to_json()).items() if test in selected]
+    open_verdicts = {test: word for test, word in rest.left(verdict.to_json()).items() if test in selected}
+    for test in verdict.tests:
+        if any(finding.code == RESTORE_DENIED.name for finding in test.findings):  # it would only be refused again
+            open_verdicts.pop(test.id, None)
     if run.declared.updating or run.asked.draw is not None or not open_verdicts:  # ``draw`` is a random campaign
         return []
     tests = f"the {len(open_verdicts)} tests that are" if len(open_verdicts) > 1 else "the test that is"
-    begin = "After the fix, continue" if "rejected" in open_verdicts else "Continue"
+    begin = "After the fix, continue" if "rejected" in open_verdicts.values() else "Continue"
     return [NextStep(f"{begin} with {tests} left:", (rest.command(arguments, folder),))]
 
 
