@@ -10,7 +10,7 @@ from typing import Final
 from pytest_pveha.acceptance.model import Requirement, Status
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import ProofGap
-from pytest_pveha.acceptance.proving.unfit_backups import PREFIX
+from pytest_pveha.acceptance.proving.unfit_backups import AGE, PREFIX
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Kind
@@ -126,7 +126,11 @@ def _of_gap(site: Evidence, needed: Requirement, gap: ProofGap) -> Repair:
             if gap.fields["cause"] == gaps.NO_BACKUP.name:
                 return _first_backup(sid, backup, repair.unblocks)
             replaces = frozenset((code, sid) for code in gap.fields["cause"].split())
-            return replace(repair, commands=(backup,), replaces=replaces)
+            # a job that has stopped is one repair, however old each of its backups is
+            cause = (
+                "The newest backup is too old." if gap.fields["cause"] == AGE and gap.fields["is_old"] else needed.why
+            )
+            return replace(repair, cause=cause, commands=(backup,), replaces=replaces)
     return repair
 
 

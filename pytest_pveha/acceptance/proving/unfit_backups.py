@@ -22,7 +22,7 @@ CLASSIC: Final = "restore"
 PREFIX: Final = f"{CLASSIC}:"
 """With a guest's id, this is the id of that guest's restore."""
 
-_AGE: Final = "backups-recent"
+AGE: Final = "backups-recent"
 _MOST_TOLD: Final = 3
 _OTHER_SCHEDULE: Final = "If its backups are meant to be that rare, set `backup.max_age` in the inventory."
 
@@ -44,12 +44,12 @@ def open_restores(site: Evidence, requirements: Sequence[Requirement]) -> Iterat
 
 def _concerned_guests(finding: Finding) -> Sequence[str]:
     """Return the guests whose restore this finding of a readiness check keeps open."""
-    if finding.code == _AGE and "unseen" in finding.fields:
+    if finding.code == AGE and "unseen" in finding.fields:
         return list(finding.fields["unseen"])
     is_unfit = {
         NO_BACKUP: True,
         "backup-of-another-guest": True,
-        _AGE: finding.fields.get("is_overdue"),
+        AGE: finding.fields.get("is_overdue"),
         "backups-whole": finding.fields.get("disks"),
     }
     return [finding.subject] if is_unfit.get(finding.code) else []
@@ -59,13 +59,14 @@ def _gap(findings: Sequence[Finding]) -> ProofGap:
     """Return the gap of a guest's restore. An exception lasts while its codes and its disks are the same."""
     why = words.joined(*(words.as_sentence(finding.text) for finding in findings))
     remedies = [words.as_sentence(finding.remedy) for finding in findings]
+    is_old = any("hours" in finding.fields for finding in findings)
+    if is_old:
+        remedies.append(_OTHER_SCHEDULE)
     disks: list[str] = []
     for finding in findings:
         disks += finding.fields.get("disks", ())
-        if "hours" in finding.fields:
-            remedies.append(_OTHER_SCHEDULE)
     cause = " ".join(sorted(finding.code for finding in findings))
-    return gaps.BACKUP_UNFIT(why, words.joined(*remedies), cause=cause, missing=sorted(disks))
+    return gaps.BACKUP_UNFIT(why, words.joined(*remedies), cause=cause, missing=sorted(disks), is_old=is_old)
 
 
 def with_classic_held(requirements: Sequence[Requirement]) -> list[Requirement]:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_pveha.acceptance.repairs import repairs
 from pytest_pveha.hooks.acceptance_record import outlook_of
 from pytest_pveha.readiness.backups import FOREIGN, NO_BACKUP
 from pytest_pveha.readiness.check import REGISTERED
-from pytest_pveha.run.present import CheckAnswer
+from pytest_pveha.run.present import CheckAnswer, HaGuest
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.finding import Finding
 from tests.unit.acceptance.conftest import Lab
@@ -68,3 +69,10 @@ def test_a_plan_names_it_before_the_first_run(lab: Lab) -> None:
     lab.blocks["backup"] = BACKUP
     outlook = outlook_of(lab.status(**seen(LACKS_A_DISK)))
     assert ("restore:vm:102" in [gap.id for gap in outlook.gaps], outlook.will_reject) == (True, False)
+
+
+def test_old_backups_share_one_repair(site: Lab) -> None:
+    older = AGE("vm:101", hours=481.0, limit=93600, is_overdue=True)
+    guests = {sid: HaGuest("", "pve1") for sid in ("vm:101", "vm:102")}
+    (repair,) = repairs(site.status(**seen(OLD, older), guests=guests))
+    assert [command.split()[:2] for command in repair.commands] == [["vzdump", "101"], ["vzdump", "102"]]
