@@ -314,6 +314,7 @@ class Outcomes:
         Args:
             down_for: seconds for which guests will be shut down. No backup may hold the tests up meanwhile.
         """
+        run.await_own_backup(test.pin.node, self._seconds_away(run, test))
         if down_for:
             run.await_backups(down_for)
         # decide as a plan does, which also asks the safety checks that otherwise come right before the fault
@@ -326,6 +327,15 @@ class Outcomes:
             # ``ways`` has, for each possible choice of nodes, what each of the test's faults takes away
             losses, *_ = ways(test, targets, facts.scene, facts.osds_on)
             run.guard.interlock(losses[0], ())
+
+    def _seconds_away(self, run: Run, test: SuiteTest) -> float:
+        """Return for how long production stays off the test's node: for all its tests, and for the trials there."""
+        node, staging = test.pin.node, run.asked.staging
+        seconds_by_event: dict[str, float] = {}
+        for each in (test, *_tests_after(test)):
+            if each.pin.node == node and each.pin.emptied and self._runs(each):
+                seconds_by_event.setdefault(event_of(each), seconds_of(each, run.asked.history.seconds, self.pace))
+        return sum(seconds_by_event.values()) + staging.seconds_while_empty(node) + staging.seconds_before_return(node)
 
     def _decision_facts(self, run: Run) -> DecisionFacts:
         return replace(before_a_test(run), keep_going=self._keeps_going(run))

@@ -113,6 +113,31 @@ def wait_for_backups(
             _refuse(name)
 
 
+def own_job_within(observer: Observer, node: str, within: float) -> BackupJob | None:
+    """Return a job that runs only on that node, and begins within so many seconds. It skips guests that are away."""
+    cluster, now = observer.site.cluster, observer.site.clock.now().utc / SECOND
+    with observer.tolerating("when the cluster's backup jobs begin isn't known", SiteError):
+        for job in cluster.backup_jobs() if cluster.proxmox else ():
+            if job.node == node and job.begins - now < within:
+                return job
+    return None
+
+
+def own_job_before_return(observer: Observer, node: str, returns_in: float, left: float | None) -> BackupJob | None:
+    """Return a job of the emptied node alone that may begin before its guests are back.
+
+    Args:
+        returns_in: the seconds of the next test and of the return. If a backup delays them, nobody knows for how long.
+        left: seconds until the consent ends; None if it doesn't.
+    """
+    within = longest(returns_in)
+    if (job := own_job_within(observer, node, within + (LONGEST if left is None else left))) is None:
+        return None
+    if _due_if_readable(observer, within) is None and not _running(observer):
+        return None
+    return job
+
+
 def _due_if_readable(observer: Observer, within: float) -> BackupJob | None:
     """Return None also if the cluster refuses to tell its jobs. Raises Unreachable if it twice gives no answer."""
     try:

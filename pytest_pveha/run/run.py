@@ -48,7 +48,7 @@ from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.results.history import History
 from pytest_pveha.run import closing, earlier_offers
 from pytest_pveha.run.assignment import Plan
-from pytest_pveha.run.backup_jobs import wait_for_backups
+from pytest_pveha.run.backup_jobs import own_job_within, wait_for_backups
 from pytest_pveha.run.cluster_hold import ClusterHold
 from pytest_pveha.run.direct_changes import DirectChanges
 from pytest_pveha.run.found_guests import with_found_guests
@@ -77,6 +77,7 @@ from pytest_pveha.staging.healing.site_as_found import heal_site
 from pytest_pveha.staging.moves.late_comparison import compare_restarted
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.undo import require_undone
+from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.finding import Finding, carrying, in_words, some
 from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.refusals import LEFT_OVER, RUN_ENDED, refusal
@@ -422,6 +423,7 @@ class Run:
         self._refuse_if_ended(only_restores=only_restores)
         self.observer.standstills.check()
         self._permission.refuse_late(takes + self.stage.return_seconds)
+        self.stage.return_for_backup(takes, self._permission.left)
         self.stage.enforce_downtime(takes)
         self.await_backups(takes)
         self.guard.takes = takes
@@ -522,11 +524,21 @@ class Run:
     def require_time(self, seconds: float) -> None:
         """Wait for backups, and raise PreflightRefused unless work of that length then fits into the window."""
         self._permission.refuse_late(seconds)
+        self.stage.return_for_backup(seconds, self._permission.left)
         self.await_backups(seconds)
 
     def await_backups(self, takes: float) -> None:
         """Return when no backup runs, and none begins within so many seconds; see ``wait_for_backups``."""
         wait_for_backups(self.observer, takes, self._permission.left, self.stop_asked)
+
+    def await_own_backup(self, node: str, away_for: float) -> None:
+        """Wait for a job of that node alone, if it would begin in the seconds for which its guests will be away.
+
+        If the window has no time for that, the tests begin, and the guests return between two of them.
+        """
+        if own_job_within(self.observer, node, longest(away_for)) is not None:
+            with self.observer.tolerating(f"{node} is tested before its backup job", PreflightRefused):
+                self.await_backups(away_for)
 
     # --- one test ----------------------------------------------------------------------------------------------
 

@@ -181,7 +181,7 @@ def short_window(
 
 
 def next_backup(inventory: InventoryFile, standing: Window | None, observer: Observer) -> Iterator[str]:
-    """Yield a line for the first backup job in the window of the next run. ``standing`` is a proposed one."""
+    """Yield the lines on the first backup job in the window of the next run. ``standing`` is a proposed one."""
     now = LiveClock().utc()
     begin, end = _next_window(inventory, standing, now)
     try:
@@ -193,6 +193,8 @@ def next_backup(inventory: InventoryFile, standing: Window | None, observer: Obs
         is_allowed_for = inventory.asks_for_consent and standing is None
         effect = "and the proposed window allows for that" if is_allowed_for else "so a node may lose its turn"
         yield f"backup job {job.id} begins at {moment(job.begins)}; tests wait for it, {effect}"
+        if job.node:
+            yield f"that job runs only on {job.node}, whose guests go home for it; its VMs may then migrate once more"
 
 
 def backups_to_wait_for(inventory: InventoryFile, observer: Observer) -> list[ComingBackup]:

@@ -22,7 +22,7 @@ from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import take_with_retries
 from pytest_pveha.passes import one_pass
 from pytest_pveha.run.assignment import Staging
-from pytest_pveha.run.backup_jobs import wait_for_backups
+from pytest_pveha.run.backup_jobs import own_job_before_return, wait_for_backups
 from pytest_pveha.run.evacuations import Evacuations
 from pytest_pveha.run.preparation.early_trials import EarlyTrials
 from pytest_pveha.run.preparation.guests import StageGuests
@@ -48,7 +48,15 @@ from pytest_pveha.staging.trials.trial import PlannedTrial
 from pytest_pveha.staging.trials.trial_run import CarryAlone
 from pytest_pveha.terms.finding import carrying, in_words
 from pytest_pveha.terms.ha_timers import ROUND
-from pytest_pveha.terms.refusals import ALREADY_DOWN, DOWNTIME_SPENT, NOT_EMPTIED, PRODUCTION_THERE, RUN_ENDED, refusal
+from pytest_pveha.terms.refusals import (
+    ALREADY_DOWN,
+    DOWNTIME_SPENT,
+    NOT_EMPTIED,
+    PRODUCTION_THERE,
+    RUN_ENDED,
+    TOO_LATE,
+    refusal,
+)
 from pytest_pveha.terms.replaced_guests import is_replaced
 from pytest_pveha.terms.run_plan import Price
 from pytest_pveha.terms.system import identities
@@ -600,6 +608,31 @@ class Stage:
                 start_stopped(self._changes)
 
     # --- bringing production home ----------------------------------------------------------------------------------
+
+    def return_for_backup(self, takes: float, left: float | None) -> None:
+        """Bring production home if a backup job of the emptied node alone would miss it during the next test.
+
+        The node is emptied again after that job, unless this would stop a guest more often than the plan has said.
+
+        Args:
+            takes: the test's seconds.
+            left: seconds until the consent ends; None if it doesn't.
+        """
+        evacuation = self._evacuation
+        if evacuation is None or not evacuation.moves:
+            return
+        if self._changes.of(Unproven) or open_faults(self._journal.lines):  # the node isn't safe for production
+            return
+        node = evacuation.node
+        returns_in = takes + self._staging.seconds_before_return(node) + self.return_seconds
+        if (job := own_job_before_return(self._observer, node, returns_in, left)) is None:
+            return
+        self._observer.tell("", f"the guests of {node} go home for backup job {job}")
+        if evacuation.stops:
+            why = f"{node} isn't emptied again after backup job {job}, because that would stop its guests again"
+            self._abandon_evacuation(node, refusal(TOO_LATE, f"{why}; run its other tests in the next window"))
+        else:
+            self._return_between_tests()
 
     def clear(self, *, dirty: bool) -> list[str]:
         """Bring production home and delete the test guests. Return a description of each leftover under their VMIDs.
