@@ -38,9 +38,13 @@ from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.life import answers, booted_anew
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.operator import ask_operator
+from pytest_pveha.observe.site_facts.boots import boot_time
 from pytest_pveha.terms.packages import SYSTEMD_RUN
 from pytest_pveha.terms.placement import seen_name
 from pytest_pveha.terms.refusals import ALREADY_DOWN, SITE_UNREADABLE, WATCHDOG_UNARMED, refusal
+
+_RESETS_ITSELF_WITHIN = 120.0
+"""Seconds within which a watchdog has reset its node: HA relies on that for fencing."""
 
 LRM_ROUND = 15.0
 """Seconds within which an active LRM writes its status (a round takes 10 s)."""
@@ -106,6 +110,9 @@ class KernelCrash(Fault):
         _preflight(observer, self.node)
         if not takes_sysrq(observer, node):
             raise RuledOut(f"the kernel of {self.node} takes no sysrq commands ({SYSRQ}), so it cannot be crashed")
+
+    def least_undo_delay(self, observer: Observer) -> float:
+        return _until_booted(observer, self.node) if self.returns else 0.0
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         return reset_by_others(observer, self.node, kept)
@@ -201,6 +208,9 @@ class DaemonKilled(Fault):
             raise refusal(ALREADY_DOWN, f"{self.unit} on {self.node} does not run; nothing to kill")
         # this reading bounds the time of the daemon's death
         _note_daemons(observer, self.node, self.unit, "runs")
+
+    def least_undo_delay(self, observer: Observer) -> float:
+        return _until_booted(observer, self.node)
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let other nodes reset the node at its BMC. Without one it resets itself, unless its watchdog did before."""
@@ -468,6 +478,11 @@ def _note_daemons(observer: Observer, name: str, unit: str, state: str) -> None:
 def _describe_watchdog(observer: Observer, name: str) -> str:
     kernel = observer.last(f"kernel.panic/{name}")
     return f"its watchdog is {observer.last(f'watchdog/{name}')}, kernel.panic is {kernel}"
+
+
+def _until_booted(observer: Observer, node: str) -> float:
+    """Return the seconds in which a node that resets itself may still be booting. Nobody may reset it meanwhile."""
+    return _RESETS_ITSELF_WITHIN + boot_time(observer, node).allowance
 
 
 def _preflight(observer: Observer, name: str) -> None:

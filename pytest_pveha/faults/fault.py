@@ -356,6 +356,10 @@ class Fault(ABC):
         """
         return type(self).__module__.startswith("pytest_pveha.")
 
+    def least_undo_delay(self, observer: Observer) -> float:
+        """Return the seconds after the fault in which its undo could do harm, so that the nodes must wait longer."""
+        return 0.0
+
     def may_take_nics(self, nics: Collection[str]) -> bool:
         """Return whether a fault that takes cables may affect a bridge that goes over these NICs."""
         return True

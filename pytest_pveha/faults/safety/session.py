@@ -175,7 +175,7 @@ class FaultSession:
         limit = undone_by or at_most + grace
         seconds = limit
         if fault.follows_heartbeat:
-            seconds = min(limit, LOST_AFTER)
+            seconds = min(limit, max(LOST_AFTER, fault.least_undo_delay(observer)))
         else:
             self._lengthen_timers()
 
@@ -241,7 +241,8 @@ class FaultSession:
     def _keep_renewing(self, name: str) -> None:
         """Renew the fault's undo timers for its whole time limit from now on, if it follows the heartbeat."""
         if renewed := self._renewed.get(name):
-            self._heartbeat.keep(self._dead_men.tag(name), renewed.armed.nodes, renewed.limit)
+            extra_wait = max(0.0, renewed.armed.seconds - LOST_AFTER)  # a longer timer's renewals end sooner
+            self._heartbeat.keep(self._dead_men.tag(name), renewed.armed.nodes, renewed.limit - extra_wait)
 
     def _stop_renewing(self, name: str, *, is_healed: bool) -> None:
         """Leave a fault that we couldn't heal to the nodes. A healed one's leftover timers mustn't undo another."""

@@ -8,12 +8,14 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_pveha.errors import DeadManFired
+from pytest_pveha.faults.crash import KernelCrash
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.network import Partition
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.faults.safety.heartbeat import LOST_AFTER, RENEWAL
 from pytest_pveha.faults.safety.session import FaultSession
 from pytest_pveha.faults.shutdown import CleanPowerOff
+from pytest_pveha.observe.site_facts.boots import LEAST
 from tests.simulated.faults.test_late_bmcs import CUT, NAME, VICTIM, Rack, rack_with
 
 __all__ = ["rack_with"]
@@ -88,3 +90,12 @@ def test_a_node_that_is_still_shutting_down_is_switched_on_afterwards(rack_with)
     rack.world.chassis(VICTIM, "off")
     rack.clock.sleep(180)
     assert rack.victim.running
+
+
+@pytest.mark.parametrize(("returns", "seconds"), [(False, LOST_AFTER), (True, 120 + LEAST)])
+def test_no_timer_resets_a_crashed_node_that_may_be_booting(rack_with, returns: bool, seconds: float) -> None:
+    rack = rack_with()
+    rack.clock.sleep(60)  # until the LRM of pve1 is active
+    name = "kernel-crash-1"
+    with broken(session_of(rack), KernelCrash(rack.dead_men.tag(name), "pve1", returns), name):
+        assert rack.last_lines["fault.arm"]["seconds"] == seconds
