@@ -20,6 +20,7 @@ from pytest_pveha.terms.head_start import HEAD_START
 
 REPORTS = Path("reports")
 INVENTORY = Path("pveha-demo.yml")
+_PUBLIC_KEY = INVENTORY.with_suffix(".signing-key.pub")
 _PLAN = f"pveha plan {INVENTORY} --preset acceptance --consent"
 _RUN = f"pytest --inventory {INVENTORY} -m destructive"
 _CLUSTER, _LARGER_CLUSTER = "sim-demo.yml", "sim-hyperconverged.yml"
@@ -146,6 +147,9 @@ def _name_files(results: Mapping[str, Path]) -> None:
     prose("You can change the inventory, plant a defect in it or add a test. Then type:")
     say(f"  {_PLAN}")
     say(f"  {_RUN}")
+    if "record:" in results and _PUBLIC_KEY.exists():
+        say("An auditor checks the record with your public key:")
+        say(f"  pveha verify {results['record:'].parent} --allowed-signers {_PUBLIC_KEY}")
     say()
     say("Open these files:")
     row("inventory:", str(INVENTORY))
