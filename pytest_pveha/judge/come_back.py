@@ -12,7 +12,7 @@ from pytest_pveha.judge.measures.durations import recovery_time
 from pytest_pveha.judge.one_test import verdict_on
 from pytest_pveha.judge.records import RunFacts
 from pytest_pveha.judge.recovery import GuestRecovery, with_needs, with_neighbours
-from pytest_pveha.judge.rejoins import with_rejoin
+from pytest_pveha.judge.rejoin_times import with_rejoin
 from pytest_pveha.judge.shown_on_nodes import ShownOnNodes
 from pytest_pveha.judge.stored_come_back import ComeBack
 from pytest_pveha.judge.stored_tests import JudgedTest

@@ -20,7 +20,7 @@ from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.outages import OBSERVES, asked_by, readdressed, timing_probes
 from pytest_pveha.judge.phases import first_start, reassigned
 from pytest_pveha.judge.records import RunFacts, TestFacts, strings
-from pytest_pveha.judge.rejoins import rejoins
+from pytest_pveha.judge.rejoin_times import rejoins
 from pytest_pveha.logbook.kinds import (
     NEVER,
     BootLine,

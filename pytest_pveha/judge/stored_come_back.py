@@ -63,7 +63,7 @@ class GuestComeBack(Shape):
     outside_needs: Omitted[Sequence[str]] = ()
     home: Omitted[str] = ""
     delay: Omitted[float | None] = None
-    lowest_id: Omitted[str] = ""
+    lowest_id: Omitted[str | None] = None
     rejoins_after: Omitted[float] = 0.0
     fails_back_to: Omitted[str] = ""
     """These nine are as in ``GuestOutlook``."""

@@ -1376,8 +1376,8 @@ class GuestOutlook(Shape):
     """The node that it runs on."""
     delay: Omitted[float | None] = None
     """The most seconds by which that node's other guests delay its boot; None until the judge knows their loads."""
-    lowest_id: Omitted[str] = ""
-    """The node with the lowest id, if the guest may run on it."""
+    lowest_id: Omitted[str | None] = None
+    """The node with the lowest id; empty if the guest may not run on it, and None before version 0.9."""
     rejoins_after: Omitted[float] = 0.0
     """The fewest seconds that this node was seen to need from a restart until it was a member; 0 if that is unknown."""
     fails_back_to: Omitted[str] = ""

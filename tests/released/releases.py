@@ -73,6 +73,11 @@ def let_production_crash(inventory: Path) -> None:
         inventory.write_text(f"{text}\nproduction: all\n", encoding="utf-8")
 
 
+def raise_rto(inventory: Path) -> None:
+    """Take the changelog's upgrade step: an RTO of 5 min no longer covers HA's own timers."""
+    inventory.write_text(inventory.read_text(encoding="utf-8").replace("rto: 5 min", "rto: 7 min"), encoding="utf-8")
+
+
 def keep_proofs(inventory: Path) -> None:
     """Let the site's proofs hold for ten years, so that a test of a released run doesn't depend on today's date."""
     team = f"runbook: {inventory.name}, acknowledged_by: a, acknowledged_on: 2026-01-01, on_call: b"

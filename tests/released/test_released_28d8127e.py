@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from releases import keep_proofs, unpack
+from releases import keep_proofs, raise_rto, unpack
 
 from pytest_pveha.acceptance import inputs
 from pytest_pveha.acceptance.audit.recompute import recompute
@@ -46,6 +46,7 @@ def test_they_are_verified_if_our_rules_give_another_record(site: Path, monkeypa
 def test_the_run_counts_in_a_new_record_and_the_exception_lasts_its_year(shell: Shell, site: Path) -> None:
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", site / "key"], check=True)
     keep_proofs(site / "site.yml")
+    raise_rto(site / "site.yml")
     old = records_in(site)
     done = shell.pveha("acceptance", "site.yml")
     (new,) = set(records_in(site)) - set(old)

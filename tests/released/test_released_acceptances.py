@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from interface import lost
-from releases import keep_proofs, unpack
+from releases import keep_proofs, raise_rto, unpack
 from test_released_suite import shape
 
 from pytest_pveha.acceptance.audit.recompute import recompute
@@ -37,6 +37,7 @@ def test_the_record_is_verified(shell: Shell, site: Path) -> None:
 def test_the_run_still_completes_a_record_with_the_same_keys(shell: Shell, site: Path) -> None:
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", site / "key"], check=True)
     keep_proofs(site / "site.yml")
+    raise_rto(site / "site.yml")
     old, (run,) = record_in(site), site.glob("reports/office/2*")
     done = shell.pveha("acceptance", "site.yml")
     (new,) = set(old.parent.glob("2*")) - {old}
@@ -49,3 +50,14 @@ def test_the_run_still_completes_a_record_with_the_same_keys(shell: Shell, site:
     assert shell.pveha("due", "site.yml").code == 0
     # a list that was empty had no keys to lose
     assert [loss for loss in lost(shape(then), shape(now)) if " was None and is " not in loss] == []
+
+
+@pytest.mark.parametrize("how", [(), ("--no-connect",)])
+def test_its_guests_get_the_wait_for_a_lock_that_the_run_did_not_count(shell: Shell, site: Path, how) -> None:
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", site / "key"], check=True)
+    keep_proofs(site / "site.yml")
+    old = record_in(site)
+    done = shell.pveha("acceptance", "site.yml", *how)
+    (new,) = set(old.parent.glob("2*")) - {old}
+    rows = json.loads((new / "acceptance.json").read_bytes())["completeness"]["requirements"]
+    assert (done.code, {row["state"] for row in rows if row["kind"] == "guest"}) == (6, {"can't be proven here"})

@@ -14,6 +14,7 @@ from pytest_pveha.acceptance.rows import Incident
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.judge.recovery import GuestRecovery, with_needs, with_neighbours
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED
+from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.logbook.kinds import GuestOutlook, Timed
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.come_back import may_lack_memory
@@ -82,7 +83,10 @@ class GuestForecasts(FreshResults):
         then = newest.forecasts[sid]
         trials = self._trials(then, _of_the_same_guest(sid, runs))
         outlook = replace(then.outlook, nodes=trials.nodes)
-        now = self._outlook_today(sid) or _with_unrecorded_waits(sid, outlook, newest)
+        now = self._outlook_today(sid) or outlook
+        if now.lowest_id is None:  # an earlier version has looked
+            assumed = _with_unrecorded_waits(sid, outlook, newest)
+            now = replace(now, lowest_id=assumed.lowest_id, fails_back_to=assumed.fails_back_to)
         outlook = replace(
             outlook,
             start_unseen=outlook.start_unseen and now.start_unseen,
@@ -102,6 +106,8 @@ class GuestForecasts(FreshResults):
         today = GuestRecovery(sid, outlook, then.failovers, boot)
         if now.waits > then.waits and rto is not None and _latest_with(today, now) <= rto:
             outlook = replace(outlook, waits=now.waits, rto=outlook.rto and max(outlook.rto, rto))
+        if rto is not None and _has_new_waits(then, now):  # a longer RTO makes up for them without another run
+            outlook = replace(outlook, rto=outlook.rto and max(outlook.rto, rto))
         came_back = self._came_back_despite_lack(sid, now)
         recovery = GuestRecovery(sid, outlook, then.failovers, boot, trials.shown, then.doubt, came_back)
         return GuestAnswer(recovery, trials.run, trials.since)
@@ -261,10 +267,16 @@ class GuestForecasts(FreshResults):
 
 def _with_unrecorded_waits(sid: str, outlook: GuestOutlook, run: SourceRun) -> GuestOutlook:
     """Return the outlook with the longest waits, if the run is too old to have read node ids and failback."""
-    if run.opened.rules >= _READS_NODE_IDS or not outlook.restarts:
+    if (run.opened.rules or 0) >= _READS_NODE_IDS or not outlook.restarts:
         return outlook
     home = outlook.home or run.homes.get(sid) or "its node"
     return replace(outlook, lowest_id=home, fails_back_to=home if GuestId.of(sid).is_container else "")
+
+
+def _has_new_waits(then: GuestRecovery, now: GuestOutlook) -> bool:
+    """Return whether a forecast that wasn't late lacks today's wait for a lock, or today's failback."""
+    is_same = (now.lowest_id, now.fails_back_to) == (then.outlook.lowest_id, then.outlook.fails_back_to)
+    return not is_same and then.in_time not in (InTime.NO, InTime.MAYBE)
 
 
 def _latest_with(then: GuestRecovery, now: GuestOutlook) -> float:

@@ -9,13 +9,13 @@ import ssl
 from dataclasses import dataclass
 from pathlib import Path
 
+from cryptography.hazmat import asn1
+
 from pytest_pveha.errors import ProtocolError, UnknownCertificate, UsageError
 from pytest_pveha.handles.wire.tcp import Address, Hold
 from pytest_pveha.whole_files import read_whole
 
-_VERSION_TAG = 0xA0
-_LONG_FORM = 0x80
-"""From this first byte on, a length in DER says how many bytes have the length itself."""
+_VERSION_TAG = b"\xa0"
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,38 +127,12 @@ def public_key_pin(certificate: bytes) -> str:
     """
     try:
         # RFC 5280 §4.1: an optional version, then serial number, algorithm, issuer, validity, subject and key
-        signed_part = _der_members(certificate)[0]
-        fields = [field for field in _der_members(signed_part) if field[0] != _VERSION_TAG]
-        key = fields[5]
-    except IndexError:
+        signed_part = asn1.encode_der(asn1.decode_der(list[asn1.TLV], certificate)[0])
+        fields = [field for field in asn1.decode_der(list[asn1.TLV], signed_part) if field.tag_bytes != _VERSION_TAG]
+        key = asn1.encode_der(fields[5])
+    except ValueError, IndexError:
         raise ProtocolError("the public key in its certificate can't be read; give it a new certificate") from None
     return base64.b64encode(hashlib.sha256(key).digest()).decode()
-
-
-def _der_members(sequence: bytes) -> list[bytes]:
-    """Return the encoded members of a sequence in DER. IndexError if it is cut off."""
-    position, end = _der_content(sequence, 0)
-    members = []
-    while position < end:
-        _, member_end = _der_content(sequence, position)
-        members.append(sequence[position:member_end])
-        position = member_end
-    return members
-
-
-def _der_content(data: bytes, position: int) -> tuple[int, int]:
-    """Return where the content of the element at that position begins and ends (X.690 §8.1.3)."""
-    length = data[position + 1]
-    begin = position + 2
-    if length >= _LONG_FORM:
-        digits = length - _LONG_FORM
-        length = int.from_bytes(data[begin : begin + digits])
-        begin += digits
-        if not digits:
-            raise IndexError("DER has no indefinite length")
-    if begin + length > len(data):
-        raise IndexError("the element is cut off")
-    return begin, begin + length
 
 
 def _plain(fingerprint: str) -> str:

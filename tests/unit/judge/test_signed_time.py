@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from pytest_pveha.judge.recovery import GuestRecovery
-from pytest_pveha.judge.rejoins import with_rejoin
+from pytest_pveha.judge.rejoin_times import with_rejoin
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.logbook.kinds import GuestOutlook, RecoveryTimes, Timed
 
