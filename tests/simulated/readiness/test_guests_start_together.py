@@ -55,9 +55,30 @@ def test_only_a_binding_rule_keeps_guests_apart(
     assert are_kept_apart(guests[SHOP], DB, guests[DB]) is is_apart
 
 
-@pytest.mark.parametrize(("other", "together"), [("pve2", 2), ("pve3", 1)])
-def test_guests_start_together_if_they_share_a_recovery_node(
-    other: str, together: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.mark.parametrize("other", ["pve2", "pve3"])
+def test_all_guests_of_a_node_may_start_together(other: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """They do if their node returns before its fence, wherever HA would have recovered them."""
     guests = outlooks(monkeypatch, {SHOP: "pve1", DB: "pve1"}, shop=on(SHOP, "pve1", "pve2"), db=on(DB, "pve1", other))
-    assert guests[SHOP].starts_together == together
+    assert guests[SHOP].starts_together == 2
+
+
+def test_the_wait_for_a_worker_is_that_of_a_node_that_starts_all_its_guests(monkeypatch: pytest.MonkeyPatch) -> None:
+    """After a fence, three nodes would start two containers each, with four workers."""
+    guests = outlooks(monkeypatch, {f"ct:{vmid}": "pve1" for vmid in range(201, 207)})
+    assert [guest.waits > 2 * 46 for guest in guests.values()] == [False] * 4 + [True] * 2
+
+
+@pytest.mark.parametrize(
+    ("sid", "rules", "lowest_id", "fails_back_to"),
+    [
+        ("ct:201", {}, "pve1", ""),
+        ("ct:201", {"off": on("ct:201", "pve2", "pve3")}, "", ""),
+        ("ct:201", {"home": on("ct:201", "pve2", strict=False)}, "pve1", "pve2"),
+        ("vm:101", {"home": on("vm:101", "pve2", strict=False)}, "pve1", ""),
+    ],
+)
+def test_the_rules_decide_which_returns_of_a_node_delay_a_guest(
+    sid: str, rules: dict[str, Any], lowest_id: str, fails_back_to: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    guest = outlooks(monkeypatch, {sid: "pve2"}, **rules)[sid]
+    assert (guest.lowest_id, guest.fails_back_to) == (lowest_id, fails_back_to)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
 from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.logbook.kinds import GuestOutlook, Timed
 from pytest_pveha.terms.crashed_disks import mount_wait
-from tests.support.lasting_site import in_fork, wait
+from tests.support import node_losses
+from tests.support.lasting_site import wait
 from tests.support.node_losses import lose, make_master, worst_loss
 from tests.support.servers_kit import small_site
 
@@ -43,12 +46,15 @@ def signed(sid: str, home: str, *, fails_back: bool) -> float:
 def test_the_signed_time_covers_every_return(sid, home, fails_back) -> None:
     true_times = []
     for master in (home, "pve3"):
-        world = site(sid, home, fails_back=fails_back, master=master)
-        true_times += [in_fork(world, lose, home, up_after).serves[sid] for up_after in range(20, 300, 30)]
+        for up_after in range(20, 300, 30):
+            world = site(sid, home, fails_back=fails_back, master=master)
+            true_times.append(lose(world, home, up_after).serves[sid])
     assert max(true_times) <= signed(sid, home, fails_back=fails_back) <= max(true_times) + 90
 
 
 @pytest.mark.parametrize(("sid", "home", "fails_back"), [("vm:101", "pve1", False), ("ct:101", "pve2", True)])
-def test_the_oracle_finds_a_moment_that_is_worse_than_staying_off(sid, home, fails_back) -> None:
-    world = site(sid, home, fails_back=fails_back, master=home)
-    assert worst_loss(world, home).serves[sid] > in_fork(world, lose, home).serves[sid] + 60
+def test_the_oracle_finds_a_moment_that_is_worse_than_staying_off(sid, home, fails_back, monkeypatch) -> None:
+    same_site = partial(site, sid, home, fails_back=fails_back, master=home)
+    # pytest's workers have threads, so they must not fork
+    monkeypatch.setattr(node_losses, "in_fork", lambda _, function, *arguments: function(same_site(), *arguments))
+    assert worst_loss(same_site(), home).serves[sid] > lose(same_site(), home).serves[sid] + 60

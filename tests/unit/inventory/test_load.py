@@ -42,7 +42,7 @@ def test_simulated_default_site() -> None:
     assert {name: node.room for name, node in site.model.nodes.items()} == {"pve1": "a", "pve2": "b", "pve3": "c"}
     assert [guest.id for guest in site.model.guests] == [f"vm:{number}" for number in range(101, 107)]
     assert [guest.preferred_node for guest in site.model.guests] == ["pve1", "pve1", "pve2", "pve2", "pve3", "pve3"]
-    assert {name: tier.rto for name, tier in site.model.objectives.tiers.items()} == {"gold": 300, "silver": 480}
+    assert {name: tier.rto for name, tier in site.model.objectives.tiers.items()} == {"gold": 360, "silver": 480}
     assert site.model.objectives.settle == 1200
     assert site.model.simulator is not None
     assert (site.model.simulator.seed, site.model.simulator.defects) == (1, ())

@@ -12,11 +12,11 @@ from pytest_pveha.results.report.hand_over import HandOver
 GIB = 2**30
 
 
-@pytest.mark.parametrize(("rto", "left"), [(360, "1 min 59 s"), (241, "no time"), (200, "no time")])
+@pytest.mark.parametrize(("rto", "left"), [(480, "2 min 1 s"), (359, "no time"), (200, "no time")])
 def test_a_boot_gets_what_the_slowest_failover_leaves(rto: float, left: str) -> None:
     failovers = {RecoveryTimes.MASTER: Timed(high=240.2), RecoveryTimes.OTHER: Timed(high=140.0)}
     sentences = HandOver(rto=rto).times(failovers, "HA restarts a guest")
-    assert ("within 4 min 1 s." in sentences, f"leaves {left} for" in sentences) == (True, True)
+    assert ("within 5 min 59 s." in sentences, f"leaves {left} for" in sentences) == (True, True)
 
 
 @pytest.mark.parametrize(("totals", "room"), [([100, 100, 100], 160), ([100, 100, 50], 70), ([100, 100], 80)])
