@@ -64,8 +64,9 @@ def test_all_guests_of_a_node_may_start_together(other: str, monkeypatch: pytest
 
 def test_the_wait_for_a_worker_is_that_of_a_node_that_starts_all_its_guests(monkeypatch: pytest.MonkeyPatch) -> None:
     """After a fence, three nodes would start two containers each, with four workers."""
-    guests = outlooks(monkeypatch, {f"ct:{vmid}": "pve1" for vmid in range(201, 207)})
-    assert [guest.waits > 2 * 46 for guest in guests.values()] == [False] * 4 + [True] * 2
+    containers = {f"ct:{vmid}": "pve3" for vmid in range(201, 207)}
+    guests = outlooks(monkeypatch, containers)
+    assert [guests[sid].waits > 2 * 46 for sid in containers] == [False] * 4 + [True] * 2
 
 
 @pytest.mark.parametrize(
