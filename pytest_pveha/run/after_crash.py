@@ -52,6 +52,7 @@ class CrashedRuns:
         list_site: updates the overview in a folder of reports, and returns what went wrong.
         only: the supervisor's own run. Its entry stays, so that ``pveha heal`` can print how to go on.
         unsigned: seal a run without a signature if its key can't sign.
+        accept: accept the loss of the services that a run's restarts have left down.
     """
 
     def __init__(
@@ -62,6 +63,7 @@ class CrashedRuns:
         list_site: Callable[[Path, InventoryFile], Sequence[str]] = lambda reports, inventory: (),
         only: Path | None = None,
         unsigned: bool = False,
+        accept: bool = False,
     ) -> None:
         """Prepare to seal all crashed runs, or ``only`` that folder. ``by`` names the healer, and ``tell`` prints."""
         self._by = by
@@ -69,6 +71,7 @@ class CrashedRuns:
         self._list_site = list_site
         self._only = only
         self._unsigned = unsigned
+        self._accept = accept
         self.sealed: list[Path] = []
         """The folders that this heal has sealed."""
         self.doubts: list[Finding] = []
@@ -144,7 +147,7 @@ class CrashedRuns:
                 recall(observer, lines)
                 last_look = _last_look(inventory, observer, lines)
                 try:
-                    require_services_back(observer)
+                    require_services_back(observer, accept=self._accept)
                 except HealFailed:  # the run may have left the register before its comparison
                     open_runs(inventory.key, os.environ).add(run.folder)
                     raise

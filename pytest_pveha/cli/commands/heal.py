@@ -58,7 +58,7 @@ def run(options: argparse.Namespace) -> int:
         last = line
 
     # it judges and seals what crashed runs had finished
-    crashed = CrashedRuns("pveha heal", tell, list_site=list_site, unsigned=options.accept)
+    crashed = CrashedRuns("pveha heal", tell, list_site=list_site, unsigned=options.accept, accept=options.accept)
     try:
         healed = heal_site(
             options.site or options.inventory,

@@ -233,7 +233,7 @@ class Administrator:
         code = ended.returncode
         self._log(f"exit code {code}", ended.output)
         if words[0] == "heal":
-            has_worked = code in (ACCEPTED, DIRTY)
+            has_worked = code in (ACCEPTED, DIRTY) or "all is undone, but we haven't heard" in ended.output
         elif code in (ACCEPTED, REJECTED):
             has_worked = self._verdicts() != verdicts or (code == ACCEPTED and NOTHING_DUE in ended.output)
         else:

@@ -24,7 +24,7 @@ from tests.oracle.records import KILLED
 from tests.oracle.signed_record import Reality, Record, TypedRun
 from tests.oracle.truth import US, Spell, Truth
 from tests.proof.generated.administrator import DIRTY, LIMIT
-from tests.proof.generated.first_nights import signed
+from tests.proof.generated.first_nights import signed, tells_of_lost_service
 from tests.proof.generated.histories import changes
 from tests.proof.generated.histories.changes import CHANGES, UPDATES, Sort
 from tests.proof.generated.histories.sites import WITHOUT_HA
@@ -225,7 +225,7 @@ class Owner:
         self._follows_a_job = "--if-due" in words
         code = code_of_its_tests(self.site, ended)
         if code == DIRTY:
-            self.type("heal", SITE)
+            self.type("heal", SITE, *(["--accept"] if tells_of_lost_service(ended) else []))
         self.runs.append(TypedRun(Spell(began, self._pause()), code))
         return ended
 
