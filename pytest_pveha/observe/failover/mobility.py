@@ -124,7 +124,7 @@ def against_relocation(facts: MobilityFacts, sid: str, node: str) -> Iterator[Mo
     for bridge in sorted(hardware.bridges & facts.private_bridges(home)):
         if facts.has_port(node, bridge):
             yield MoveObstacle(f"its bridge {bridge} is isolated on {home}, but leads to the outside on {node}")
-    yield from _lost_gateways(facts, sid, node)
+    yield from _lost_routing(facts, sid, node)
 
 
 def against_stop(facts: MobilityFacts, sid: str) -> Iterator[MoveObstacle]:
@@ -202,14 +202,20 @@ def _rules(state: FailoverState, sid: str, node: str) -> Iterator[MoveObstacle]:
         yield MoveObstacle(f"HA keeps it apart from {rival} on {node}", "disable that rule during the tests")
 
 
-def _lost_gateways(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveObstacle]:
-    """Yield an obstacle for each gateway address that the guest's node has on a private bridge, and ``node`` lacks."""
+def _lost_routing(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveObstacle]:
+    """Yield an obstacle for each private bridge on which the guest depends on its node's routes or NAT rules.
+
+    We read neither. So only a guest that its owner lets HA move may leave, for a node with the same addresses there.
+    """
     home = facts.state.running[sid]
-    for bridge, gateway in sorted(facts.hardware(sid).gateways):
-        if bridge not in facts.private_bridges(home):
-            continue
-        if gateway in facts.addresses(home, bridge) - facts.addresses(node, bridge):
-            why = f"its gateway {gateway} on {bridge} is {home} itself"
+    private = facts.hardware(sid).bridges & facts.private_bridges(home)
+    if not private:
+        return
+    for bridge in sorted(private.intersection(routed_bridges(facts, sid))):
+        if sid not in facts.state.ha.rules.recovered():
+            yield MoveObstacle(f"{home} routes or does NAT for it on {bridge}, so it would be unreachable elsewhere")
+        elif lacking := sorted(facts.addresses(home, bridge) - facts.addresses(node, bridge)):
+            why = f"it reaches {home} at {lacking[0]} on {bridge}, and {node} lacks that address"
             yield MoveObstacle(why, f"give {bridge} that address and the same routing on another node")
 
 

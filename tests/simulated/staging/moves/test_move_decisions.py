@@ -209,11 +209,14 @@ def test_guests_on_a_bridge_without_a_port_move_together(tmp_path: Path) -> None
 BEHIND_NAT = {"net0": PRIVATE, "ipconfig0": "ip=10.10.0.5/24,gw=10.10.0.1"}
 
 
-def test_a_guest_goes_only_where_its_gateway_is_if_that_is_its_node(tmp_path: Path) -> None:
-    site = Moving(tmp_path, nat_bridges=["vmbr1"])
-    site.configure(**BEHIND_NAT)
+@pytest.mark.parametrize("settings", [BEHIND_NAT, {"net0": PRIVATE}], ids=["known gateway", "unknown gateway"])
+def test_an_ha_guest_behind_its_node_goes_only_where_that_nodes_address_is(tmp_path: Path, settings) -> None:
+    site = Moving(tmp_path, guest(ha=True), nat_bridges=["vmbr1"])
+    site.configure(**settings)
     site.replace("gateway_address", lambda address, node: "10.10.0.2" if node.name == "pve2" else address)
     assert moves(site) == {"vm:110": "pve3"}
+    (risk,) = risks_of(site.site, Staging(emptied=(site.evacuations().of("pve1"),)))
+    assert "vm:110" in risk
 
 
 @pytest.mark.parametrize(
@@ -227,13 +230,13 @@ def test_a_guest_goes_only_where_its_gateway_is_if_that_is_its_node(tmp_path: Pa
     ],
     ids=["the node has an address", "nobody else is the gateway", "a guest is the router", "isolated", "bridged"],
 )
-def test_the_plan_warns_of_a_guest_for_which_its_node_routes(tmp_path: Path, nat, own, neighbour, routed) -> None:
+def test_a_guest_without_ha_stays_if_its_node_routes_for_it(tmp_path: Path, nat, own, neighbour, routed) -> None:
     site = Moving(tmp_path, guest(), guest(111), nat_bridges=["vmbr1"] * nat)
     site.replace("bridges", lambda bridges, node: [*bridges, "vmbr1"])
     site.configure(110, **own)
     site.configure(111, **neighbour)
-    told = risks_of(site.site, Staging(emptied=(site.evacuations().of("pve1"),)))
-    assert [("vm:110" in line, line.rpartition(" ")[2]) for line in told] == [(True, f"{one}.") for one in routed]
+    assert ("vm:110" in moves(site)) == (not routed)
+    assert [bridge for bridge in ("vmbr0", "vmbr1") if bridge in shutdowns(site).get("vm:110", "")] == routed
 
 
 def test_the_cache_of_zfs_leaves_room_for_guests(tmp_path: Path) -> None:
