@@ -33,7 +33,7 @@ from pytest_pveha.hooks.status import RunStatus
 from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.hooks.verdict_entries import VerdictEntries
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal, unnamed_purpose
+from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.observe.site_facts.renewals import expiring, unknown_certificates
 from pytest_pveha.results.report.plan import not_granted
@@ -269,7 +269,7 @@ class RunSession:
         pytest.exit("not proven: no consent grants this. Nothing was touched.", returncode=6)
 
     def _refuse_wider(self, asked: Plan, inventory: InventoryFile) -> None:
-        """Refuse a run that is wider than the consent's purpose. Warn if the consent names no purpose."""
+        """Refuse a run that is wider than the consent's purpose."""
         if not asked.destructive:
             return
         if why := purpose_refusal(inventory, asked.purpose, asked.scope):
@@ -278,8 +278,6 @@ class RunSession:
             if consent is not None and consent.purpose == QUICK and not inventory.updating:
                 advice.append(f"To keep to the present consent, select the tests only with --pveha-preset {QUICK}")
             self._refuse(inventory, refusal, *advice)
-        if notice := unnamed_purpose(inventory, asked.purpose):
-            self._progress.prose(notice, "yellow")
 
     def _tell_blocked_nodes(self, asked: Plan) -> None:
         """Warn of guests that the consent lacks. Otherwise a job would only name them once their node is due."""

@@ -128,14 +128,6 @@ def purpose_refusal(site: InventoryFile, purpose: str, scope: str | None = None)
     return f"{site.path}: consent.scope: is {consent.scope}, but this run has the scope {scope}, which breaks more"
 
 
-def unnamed_purpose(site: InventoryFile, purpose: str) -> str | None:
-    """Return why the run is refused, if its consent doesn't say what it is for."""
-    consent = site.model.consent
-    if consent is None or "purpose" in consent.model_fields_set:
-        return None
-    return purpose_refusal(site, purpose)
-
-
 def production_refusal(site: InventoryFile) -> str | None:
     """Return why the consent doesn't let a run treat production as it is asked to; None if it does, or is missing."""
     consent = site.model.consent

@@ -154,6 +154,9 @@ def test_the_stopped_update_tells_what_is_done_and_what_is_unproven(shell: Shell
 @pytest.mark.slow
 @pytest.mark.usefixtures("entry")
 def test_the_stopped_update_continues_with_its_unproven_node(shell: Shell) -> None:
+    inventory = shell.place / "site.yml"
+    # the upgrade step for a consent without a purpose
+    inventory.write_text(inventory.read_text().replace('"ticket":', '"purpose": "update", "ticket":'))
     done = shell.pveha("update", "site.yml", "--continue", "--plan")
     assert done.code == 0, done.out + done.err
     assert "The update takes pve3, then pve2," in done.out

@@ -67,8 +67,8 @@ def test_a_simulated_site_is_planned_for(project: Shell) -> None:
 @pytest.mark.slow
 def test_one_page_says_who_is_down_for_how_long(shell: Shell, tmp_path) -> None:
     """The loss of quorum comes last and takes every guest; what doesn't apply takes no time and sends no e-mail."""
-    demo = (ROOT / "inventories" / "sim-hyperconverged.yml").read_text()
-    (inventory := tmp_path / "site.yml").write_text(re.sub(r"(?m)^(test_guests|production):.*", "", demo))
+    demo = (ROOT / "inventories" / "sim-hyperconverged.yml").read_text().replace("production: spare", "production: all")
+    (inventory := tmp_path / "site.yml").write_text(re.sub(r"(?m)^test_guests:.*", "", demo))
     done = shell.pveha("plan", inventory, "--scope", "covering")
     assert done.code == 0, done.out + done.err
     assert len(done.lines) <= 50
