@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -62,8 +63,11 @@ def observer(*tasks: str, guests: tuple[str, ...] = ("vm:107",)) -> Observer:
         ("vm:107", "paused@n1", "", ["qmpause 107"], True),
     ],
 )
-def test_a_task_says_whose_work_it_is(sid: str, now: str, service: str, tasks: list[str], stays: bool) -> None:
+def test_a_task_says_whose_work_it_is(
+    sid: str, now: str, service: str, tasks: list[str], stays: bool, monkeypatch
+) -> None:
     """Of what HA or a node did by itself, the run brings back the state that it found."""
+    monkeypatch.setattr(traces, "move_requests", lambda *_: [])
     services = {"vm:101": service or "started@n1"}
     there = replace(FOUND, guests={**FOUND.guests, sid: now}, services=services)
     watching = observer(*tasks)
@@ -72,6 +76,24 @@ def test_a_task_says_whose_work_it_is(sid: str, now: str, service: str, tasks: l
     assert (meant.services == there.services) is (stays or not service)
     state(watching.site.cluster, recent_tasks=())
     assert as_people_left_it(watching, FOUND, there).site == meant, "the cluster forgets its tasks"
+
+
+@pytest.mark.parametrize(
+    ("messages", "stays"),
+    [
+        (["got crm command: migrate vm:101 n2"], True),
+        (['got crm command: migrate vm:101 n2 {"with-conntrack-state":1}'], True),
+        (["got crm command: migrate vm:102 n2"], False),
+        (["got crm command: migrate vm:101 n2", "got crm command: relocate vm:101 n1"], False),
+        (["auto rebalance - migrate vm:101 to n2 (expected change)", "got crm command: migrate vm:101 n2"], False),
+    ],
+)
+def test_the_crms_journal_shows_a_request_that_left_no_task(messages: list[str], stays: bool) -> None:
+    there = replace(FOUND, guests={**FOUND.guests, "vm:101": "running@n2"}, services={"vm:101": "started@n2"})
+    watching = observer("qmigrate 101")
+    entries = [{"MESSAGE": text, "__REALTIME_TIMESTAMP": str(at * 10**6)} for at, text in enumerate(messages, 90)]
+    state(watching.site.nodes["n1"], command="\n".join(map(json.dumps, entries)))
+    assert as_people_left_it(watching, FOUND, there).site == (there if stays else FOUND)
 
 
 def test_a_remembered_stop_ends_with_the_next_start() -> None:

@@ -22,7 +22,7 @@ from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.evidence import seal
 from pytest_pveha.logbook.evidence.manifest import check_manifest
 from pytest_pveha.logbook.journal import read
-from pytest_pveha.logbook.kinds import SnapshotLine
+from pytest_pveha.logbook.kinds import SnapshotLine, Trial
 from pytest_pveha.logbook.lease import Lease
 from pytest_pveha.logbook.open_runs import open_runs
 from pytest_pveha.logbook.unsealed import UnsealedRun, UnsealedRuns
@@ -102,6 +102,13 @@ def test_harm_on_the_way_home_rejects_the_return() -> None:
     assert (results[TEST], results["return[pve1]"]) == ("accepted", "rejected")
 
 
+@pytest.mark.parametrize(("outcomes", "verdict"), [(["failed", "passed"], "rejected"), (["unknown", "passed"], None)])
+def test_only_a_failure_of_a_heals_trial_counts(outcomes: list[str], verdict: str | None) -> None:
+    results = [Trial("network", "vmbr0", "pve1", outcome).to_json() for outcome in outcomes]
+    judged = verdicts([*FIRST_TEST, *by_heal(*(Entry("trial", result) for result in results))])
+    assert judged.get("network_trial[pve1]") == verdict
+
+
 # --- the checks that follow a test
 
 
@@ -175,7 +182,7 @@ def crashed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Crashed
     monkeypatch.setenv("PVEHA_STATE", str(tmp_path / "state"))
     monkeypatch.setattr(after_crash, "lease_holder", lambda *where: None)
     monkeypatch.setattr(after_crash, "_last_look", lambda *words: SnapshotLine("left"))
-    monkeypatch.setattr(after_crash, "Observer", lambda *words, **named: SimpleNamespace())
+    monkeypatch.setattr(after_crash, "Observer", lambda *words, **named: SimpleNamespace(lost_offers=[]))
     monkeypatch.setattr(after_crash, "recall", lambda *words: None)
     run = Crashed(tmp_path)
     yield run
