@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from pytest_pveha.cli.describe.draft import Draft, Where
+from pytest_pveha.cli.describe.guest_blocks import GOLD
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.own_guests import MOST_VLANS, VLANS
 
@@ -100,6 +101,8 @@ def _answer(draft: Draft, question: InventoryQuestion, person: Person | None, de
 def _ask_rto(draft: Draft, person: Person) -> None:
     """Ask for each tier's RTO until the answer is a duration, or is skipped."""
     tiers = draft.get("objectives", "tiers")
+    if why := draft.guesses.get(("objectives", "tiers", GOLD)):
+        person.say(f"About the RTO: {why}.")
     for tier, promise in tiers.items():
         guests = [guest.get("name", sid) for sid, guest in (draft.get("guests") or {}).items() if guest["tier"] == tier]
         if draft.get("guests") and not guests:
