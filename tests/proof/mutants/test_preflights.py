@@ -478,6 +478,10 @@ MOVES, UNDOS = (
 CLOSED = "tests/simulated/faults/test_closed_network.py"
 BESIDE = "tests/unit/acceptance/test_beside_other_runs.py"
 ELSEWHERE = {
+    "dead_man.py:lengthen": "tests/simulated/faults/test_heartbeat.py"
+    "::test_a_fault_that_may_lock_us_out_is_refused_unless_the_timers_around_it_can_wait",
+    "restarted_guests.py:before": "tests/simulated/staging/moves/test_restarts.py"
+    "::test_no_fault_crashes_a_guest_whose_running_service_isnt_enabled",
     "present.py:look_between_runs": f"{BESIDE}::test_no_record_is_written_during_a_run",
     "present.py:_refuse_beside_another_run": f"{BESIDE}::test_only_a_living_run_of_another_process_holds_the_cluster",
     "closed_network.py:closed_network": f"{CLOSED}::test_there_is_no_closed_network_without_a_guest_for_the_consent",

@@ -7,11 +7,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.errors import DeadManFired
+from pytest_pveha.errors import DeadManFired, PreflightRefused, SiteError
 from pytest_pveha.faults.crash import KernelCrash
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.network import Partition
 from pytest_pveha.faults.process import ServiceStopped
+from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.heartbeat import LOST_AFTER, RENEWAL
 from pytest_pveha.faults.safety.session import FaultSession
 from pytest_pveha.faults.shutdown import CleanPowerOff
@@ -80,6 +81,21 @@ def test_a_fault_that_may_lock_us_out_lengthens_the_timers_around_it(rack_with, 
         rack.clock.sleep(3 * LOST_AFTER)
         assert not rack.victim.chassis_on
     assert "fault.fired" not in rack.last_lines
+
+
+def test_a_fault_that_may_lock_us_out_is_refused_unless_the_timers_around_it_can_wait(rack_with, monkeypatch) -> None:
+    def unreachable(*arguments, **options) -> None:
+        raise SiteError("no login")
+
+    rack = rack_with()
+    monkeypatch.setattr("pytest_pveha.faults.process.serves_logins", lambda unit: True)
+    stopped = ServiceStopped("pve1", "pvestatd", rack.site.nodes["pve1"].units.main_pid("pvestatd"))
+    session = session_of(rack)
+    with broken(session, CUT), monkeypatch.context() as patch:
+        patch.setattr(DeadMen, "withdraw", unreachable)
+        with pytest.raises(PreflightRefused, match="can't wait longer"), broken(session, stopped, "service-stopped-2"):
+            pass
+    assert rack.site.nodes["pve1"].units.main_pid("pvestatd") == stopped.pid
 
 
 def test_a_node_that_is_still_shutting_down_is_switched_on_afterwards(rack_with) -> None:
