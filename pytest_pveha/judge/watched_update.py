@@ -205,9 +205,12 @@ def _against_rto(test: TestFacts, sid: str, rto: float) -> list[Finding]:
     """
     certain = 0
     possible = 0
+    has_failed_audit = any(audit.answer == "no" for audit in test.audits)
     for outages in downtime_probes(test, timing_probes(test, sid)).values():
         for outage in outages:
             if outage.start_low is None:  # it began before the update
+                continue
+            if outage.end_high is None and has_failed_audit:  # that names the cause
                 continue
             certain = max(certain, outage.low)
             if outage.end_high is not None:

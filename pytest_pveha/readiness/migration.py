@@ -61,7 +61,7 @@ def _failed_logins(site: Site, addresses: Mapping[str, str], nodes: Nodes) -> li
 
     Only the ways from and to ``nodes`` are tried. A VM's tunnelled migration also needs sshd's forwarding.
     """
-    has_key_file = site.nodes.named(addresses).each(migration.known_by_file)
+    has_key_file = migration.all_known_by_file(site.nodes[min(addresses)], addresses) if addresses else {}
     has_vms = any(not GuestId.of(sid).is_container for sid in site.cluster.guests())
     needs_forwarding = has_vms and migration.is_tunnelled(site.cluster)
 

@@ -61,15 +61,15 @@ def cases() -> dict[str, tuple[Path, str]]:
         found |= {f"{group}/{path.name.removesuffix(SUFFIX)}": (path, "") for path in folder.glob(f"*{SUFFIX}")}
     for path in HERE.parent.glob("released/*/*run.tar.xz"):
         for member in _journals_in(path):
-            found[f"released/{path.parent.name}-{member.parent.name[-8:]}"] = path, str(member)
+            found[f"released/{path.parent.name}-{Path(member).parent.name[-8:]}"] = path, member
     return dict(sorted(found.items()))
 
 
 @cache
-def _journals_in(path: Path) -> list[Path]:
+def _journals_in(path: Path) -> list[str]:
     """Return the journals in a release's archive. Listing them unpacks the whole archive."""
     with tarfile.open(path) as archive:
-        return [Path(name) for name in archive.getnames() if name.endswith("/journal.jsonl")]
+        return [name for name in archive.getnames() if name.endswith("/journal.jsonl")]
 
 
 def journal(name: str) -> list[Line]:

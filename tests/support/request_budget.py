@@ -9,7 +9,7 @@ from tests.support.warm_start import IN_PROCESS, run_pytest
 
 MOST = {
     "API requests": 7600,
-    "SSH commands": 3520,
+    "SSH commands": 3450,
     "storage listings": 85,
     "listings of the backup server": 14,
     "ceph commands": 610,

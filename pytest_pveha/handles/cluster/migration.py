@@ -6,7 +6,7 @@ Source: pve-cluster, SSHInfo.pm and pvecm.pm (mtunnel); the option ``migration``
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
@@ -88,10 +88,19 @@ def address(node: Node, cidr: str, deadline: Deadline | None = None) -> str:
 
 def known_by_file(node: Node, deadline: Deadline | None = None) -> bool:
     """Return whether the cluster has a file with that node's host keys. If so, SSH uses no other file."""
-    result = node.ssh.run(quote("test", "-f", _keys(node.name)), deadline=deadline)
-    if result.exit_status not in (0, 1):
-        raise ProtocolError(f"node {node.name}: `test` ended with status {result.exit_status}")
-    return result.exit_status == 0
+    return _has_found(node, node.ssh.run(quote("test", "-f", _keys(node.name)), deadline=deadline))
+
+
+def all_known_by_file(asked: Node, names: Collection[str]) -> dict[str, bool]:
+    """Return ``known_by_file`` of each of these nodes. One request is enough, because all nodes share /etc/pve."""
+    results = asked.run_each([quote("test", "-f", _keys(name)) for name in names])
+    return {name: _has_found(asked, result) for name, result in zip(names, results, strict=True)}
+
+
+def _has_found(node: Node, test: CommandResult) -> bool:
+    if test.exit_status not in (0, 1):
+        raise ProtocolError(f"node {node.name}: `test` ended with status {test.exit_status}")
+    return test.exit_status == 0
 
 
 def refusals(node: Node, ways: Mapping[str, tuple[str, bool]]) -> dict[str, str]:

@@ -54,7 +54,7 @@ def asked(*peers: Peer, known_to_all: bool = True, guest: str = "vm:101", **opti
 @pytest.mark.parametrize("file", [True, False])
 def test_a_node_logs_in_as_a_migration_does(file: bool) -> None:
     """At the address in the migration network where there is one, by the keys that PVE would go by, and asks nobody."""
-    one, other = Peer("n1", "ip: '10.1.2.1'\n"), Peer("n2", "ip: '10.1.2.2'\n", file=file)
+    one, other = Peer("n1", "ip: '10.1.2.1'\n", file=file), Peer("n2", "ip: '10.1.2.2'\n", file=file)
     assert asked(one, other, migration=OVER)[0] == "yes"
     (login,) = (line for line in one.typed if " ssh " in line)
     assert login.startswith("head -c 65536 /dev/zero | timeout 8 ssh ")
