@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from typing import Final
 
 from pytest_pveha.judge.intervals import spells_of
 from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.logbook.kinds import NEVER, GuestOutlook, RecoveryTimes, Timed
+
+_REST_OF_SHUTDOWN: Final = 90.0
+"""Seconds that a shutdown may go on after corosync has stopped, if a unit hangs (systemd, DefaultTimeoutStopSec)."""
 
 
 def rejoins(test: TestFacts, node: str) -> Iterator[tuple[str, Timed]]:
@@ -21,7 +25,7 @@ def rejoins(test: TestFacts, node: str) -> Iterator[tuple[str, Timed]]:
             back_after, back_by = absence.end
             if not left_after or not absence.has_ended:
                 continue
-            if fault.proves in ("clean-reboot", "update"):
+            if fault.proves == "clean-reboot":
                 yield RecoveryTimes.REBOOT, _timed(node, back_after - left_by, back_by - left_after)
             elif fault.proves == "power-cut" and fault.heal_at is not None and fault.heal_at < back_by:
                 yield RecoveryTimes.POWER_ON, _timed(node, back_after - fault.heal_at, back_by - fault.heal_at)
@@ -32,11 +36,12 @@ def _timed(node: str, least: int, most: int) -> Timed:
 
 
 def with_rejoin(guest: GuestOutlook, newest: Mapping[str, Timed]) -> GuestOutlook:
-    """Return the outlook with the quickest rejoin of its node with the lowest id.
+    """Return the outlook with the least time that its node with the lowest id needs to rejoin after a reset.
 
-    A power-on alone doesn't count, because firmware may test the memory then, and skips that after a reset.
+    That needs both measurements. Firmware may test the memory only at a power-on, and a reboot includes a shutdown.
     """
     seconds = {how: timed.low for how, timed in newest.items() if guest.lowest_id in timed.nodes}
-    if RecoveryTimes.REBOOT not in seconds:
+    if seconds.keys() != {RecoveryTimes.REBOOT, RecoveryTimes.POWER_ON}:
         return guest
-    return replace(guest, rejoins_after=min(seconds.values()))
+    after_shutdown = max(0.0, seconds[RecoveryTimes.REBOOT] - _REST_OF_SHUTDOWN)
+    return replace(guest, rejoins_after=min(after_shutdown, seconds[RecoveryTimes.POWER_ON]))

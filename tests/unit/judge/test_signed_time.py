@@ -30,12 +30,12 @@ def test_the_wait_for_the_lock_is_compared_with_the_rto() -> None:
 @pytest.mark.parametrize(
     ("rejoins", "latest"),
     [
-        ({"reboot": (191, "pve1")}, 235),
-        ({"reboot": (191, "pve1"), "power-on": (250, "pve1")}, 235),
-        ({"reboot": (190, "pve1")}, 353),
-        ({"reboot": (250, "pve1"), "power-on": (100, "pve1")}, 353),
-        ({"power-on": (250, "pve1")}, 353),
-        ({"reboot": (250, "pve2")}, 353),
+        ({"reboot": (281, "pve1"), "power-on": (191, "pve1")}, 235),
+        ({"reboot": (280, "pve1"), "power-on": (300, "pve1")}, 353),
+        ({"reboot": (300, "pve1"), "power-on": (190, "pve1")}, 353),
+        ({"reboot": (300, "pve1")}, 353),
+        ({"power-on": (300, "pve1")}, 353),
+        ({"reboot": (300, "pve2"), "power-on": (300, "pve1")}, 353),
     ],
 )
 def test_only_a_node_that_was_seen_to_reboot_slower_than_a_fence_adds_no_wait(rejoins, latest) -> None:
