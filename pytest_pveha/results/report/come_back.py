@@ -141,7 +141,9 @@ def _row(guest: GuestRecovery, result_word: str) -> ComeBackRow:
     if guest.lock_wait:
         seen += f"\nA restart of {guest.outlook.lowest_id} before its fence adds {length(guest.lock_wait)}."
     if guest.outlook.fails_back_to:
-        seen += f"\nIts time includes a second start, when HA takes it back to {guest.outlook.fails_back_to}."
+        seen += (
+            f"\nHA stops it again whenever {guest.outlook.fails_back_to} returns. Its time allows for a second boot."
+        )
     return ComeBackRow(guest.sid, result, expected=expected, nodes=nodes, seen=seen)
 
 
