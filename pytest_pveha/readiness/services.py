@@ -111,7 +111,7 @@ def _served_by_nodes(site: Site) -> Iterator[Finding]:
     "The cluster doesn't need servers that only its own guests are",
     "Give the nodes a second such server outside of the cluster, or move this one there",
     short="Outside services",
-    headline="the nodes need a server that is one of their own guests, which is missing after a full outage",
+    headline="the nodes need a server that is one of their own guests, which is missing when its node fails",
     level="warning",
     after="lifelines",
 )

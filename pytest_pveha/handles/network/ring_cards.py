@@ -48,6 +48,12 @@ class RingWiring:
         network = ip_network(cidr, strict=False)
         return next((name for address, name in self.addresses.items() if ip_address(address) in network), "")
 
+    def is_in_own_subnet(self, address: str) -> bool:
+        """Return whether the node has an address in the same subnet, and so needs no router to get there."""
+        rows = (row for link in self.links.values() for row in link.get("addr_info", ()) if "prefixlen" in row)
+        subnets = (ip_network(f"{row['local']}/{row['prefixlen']}", strict=False) for row in rows)
+        return any(ip_address(address) in subnet for subnet in subnets)
+
     def kind(self, name: str) -> str:
         """Return the link's kind, such as ``bond``, ``bridge`` or ``vlan``; empty for a NIC."""
         return str((self.links.get(name, {}).get("linkinfo") or {}).get("info_kind") or "")
@@ -203,6 +209,11 @@ def link_to(node: Node, address: str, deadline: Deadline | None = None) -> str:
 def source_to(node: Node, address: str, deadline: Deadline | None = None) -> str:
     """Return the node's own address from which it sends to that address."""
     return _of_route(node, address, "prefsrc", deadline)
+
+
+def gateway_to(node: Node, address: str, deadline: Deadline | None = None) -> str:
+    """Return the router through which the node sends to that address. ProtocolError if the route has none."""
+    return _of_route(node, address, "gateway", deadline)
 
 
 def _of_route(node: Node, address: str, key: str, deadline: Deadline | None) -> str:

@@ -28,8 +28,30 @@ Cards = Mapping[tuple[str, str], frozenset[IPv4Interface | IPv6Interface]]
 
 def name_servers(node: Node, deadline: Deadline | None = None) -> tuple[str, ...]:
     """Return the addresses of the node's name servers, without its own."""
+    return _usable_addresses(resolvers(node, deadline))
+
+
+def resolvers(node: Node, deadline: Deadline | None = None) -> list[str]:
+    """Return the node's name servers as they are configured, also its own."""
     lines = (line.split() for line in node.command(deadline, "cat", "/etc/resolv.conf").splitlines())
-    return _usable_addresses(words[1] for words in lines if words[:1] == ["nameserver"] and len(words) > 1)
+    return [words[1] for words in lines if words[:1] == ["nameserver"] and len(words) > 1]
+
+
+def names_in_hosts(node: Node, deadline: Deadline | None = None) -> set[str]:
+    """Return the names that the node finds without a name server, in lower case (hosts(5))."""
+    names: set[str] = set()
+    for line in node.command(deadline, "cat", "/etc/hosts").lower().splitlines():
+        names.update(line.partition("#")[0].split()[1:])
+    return names
+
+
+def is_address(host: str) -> bool:
+    """Return whether the host is given by its IP address."""
+    try:
+        ip_address(host)
+    except ValueError:
+        return False
+    return True
 
 
 def gateways(node: Node, deadline: Deadline | None = None) -> tuple[str, ...]:
@@ -69,8 +91,7 @@ def resolved(node: Node, host: str, deadline: Deadline | None = None) -> tuple[s
 
 def one_address(nodes: Iterable[Node], host: str, deadline: Deadline | None = None) -> str:
     """Resolve the host on one node after another. Return the name itself if none finds exactly one address."""
-    with suppress(ValueError):
-        ip_address(host)
+    if is_address(host):
         return host
     for node in nodes:
         with suppress(SiteError):

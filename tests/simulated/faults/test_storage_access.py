@@ -1,0 +1,93 @@
+"""A guest may stay down if the other nodes need a guest of its node to reach its file server."""
+
+import json
+
+import pytest
+
+from pytest_pveha.errors import ProtocolError
+from pytest_pveha.handles.node import Node
+from pytest_pveha.logbook.kinds import RecoveryTimes
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+from pytest_pveha.observe.site_facts.storage_access import StorageAccess
+from pytest_pveha.passes import one_pass
+from pytest_pveha.run.forecast.outlook import outlook
+from tests.support.provision_kit import Played
+
+NAME = "nas.example.org"
+ON_PVE1, ALSO_ON_PVE1, ON_PVE2, OUTSIDE = "10.99.0.53", "10.99.0.54", "10.99.0.55", "10.99.0.1"
+MAC = "bc:24:11:00:00:54"
+
+
+def forecast(monkeypatch, *, dns=(ON_PVE1,), name=NAME, hosts="", gateway="", server="10.99.8.8"):
+    """Return the guests' outlooks and the commands. vm:101 and vm:103 run on pve1, and vm:102 on pve2."""
+    second_nic = [("net2", "virtio=BC:24:11:00:00:99,bridge=vmbr0,tag=8")] if gateway else []
+    settings = {
+        101: [("ipconfig0", f"ip={ON_PVE1}/24")],
+        102: [("ipconfig0", f"ip={ON_PVE2}/24")],
+        103: [("net1", f"virtio={MAC.upper()},bridge=vmbr0"), *second_nic],
+    }
+    guests = [
+        {"vmid": vmid, "name": f"g{vmid}", "node": node, "storage": "nas", "settings": settings[vmid]}
+        for vmid, node in {101: "pve1", 102: "pve2", 103: "pve1"}.items()
+    ]
+    site = Played(storages=[{"name": "nas", "kind": "nfs", "server": server, "server_name": name}], guests=guests).site
+    answers = {
+        "cat /etc/hosts": hosts,
+        "cat /etc/resolv.conf": "".join(f"nameserver {address}\n" for address in dns),
+        f"ip neigh show to {ALSO_ON_PVE1}": f"{ALSO_ON_PVE1} dev vmbr0 lladdr {MAC} STALE\n",
+        f"ip -j route get {server}": json.dumps([{"gateway": gateway}]),
+    }
+    commands = []
+    real = Node.command
+
+    def command(node, deadline=None, *words):
+        commands.append(" ".join(words))
+        answer = answers.get(" ".join(words))
+        if isinstance(answer, Exception):
+            raise answer
+        return real(node, deadline, *words) if answer is None else answer
+
+    monkeypatch.setattr(Node, "command", command)
+    with one_pass(site.clock):
+        return outlook(ClusterState(site), {}, {}, RecoveryTimes()).guests, commands
+
+
+@pytest.mark.parametrize(
+    ("given", "remedy"),
+    [
+        ({}, "/etc/hosts"),
+        ({"dns": (ON_PVE1, ALSO_ON_PVE1)}, "/etc/hosts"),
+        ({"hosts": f"# 10.99.8.8 {NAME}\n10.99.8.8 nas\n"}, "/etc/hosts"),
+        ({"name": "", "gateway": ALSO_ON_PVE1}, "gateway"),
+    ],
+)
+def test_guests_that_fail_with_the_way_to_their_storage_may_stay_down(monkeypatch, given, remedy):
+    guests, _ = forecast(monkeypatch, **given)
+    assert {sid for sid, guest in guests.items() if remedy in guest.why} == {"vm:101", "vm:103"}
+    assert all(guest.restarts for guest in guests.values())
+
+
+@pytest.mark.parametrize(
+    "given",
+    [
+        {"hosts": f"10.99.8.8 nas {NAME.upper()}\n"},
+        {"hosts": ProtocolError("unreadable")},
+        {"dns": (ON_PVE1, OUTSIDE)},
+        {"dns": (ON_PVE1, ON_PVE2)},
+        {"dns": ("127.0.0.1", ON_PVE1)},
+        {"dns": ()},
+        {"name": "", "gateway": OUTSIDE},
+        {"name": "", "gateway": ALSO_ON_PVE1, "server": "10.99.0.200"},
+    ],
+)
+def test_a_storage_that_the_nodes_still_reach_is_no_doubt(monkeypatch, given):
+    guests, _ = forecast(monkeypatch, **given)
+    assert [(guest.restarts, guest.why) for guest in guests.values()] == [(True, "")] * 3
+
+
+def test_a_server_with_an_address_costs_no_command(monkeypatch):
+    guests, commands = forecast(monkeypatch, name="")
+    assert not any(guest.why for guest in guests.values())
+    monkeypatch.undo()
+    monkeypatch.setattr(StorageAccess, "why_lost", lambda *_: None)
+    assert sorted(commands) == sorted(forecast(monkeypatch, name="")[1])
