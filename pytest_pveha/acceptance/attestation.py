@@ -50,13 +50,12 @@ def _of_standby(status: Status) -> str:
     if status.having(State.FAILED):
         return f"I attest that {cluster} is not accepted as the standby for {standby.first_site}."
     guests = f"{len(status.having(State.PROVEN))} of {counted(len(standby.guests), 'guest')}"
-    shown = f"It has restored {guests} of {standby.first_site} within the RTO and RPO."
+    shown = f"It has restored {guests} of {standby.first_site} within the RTO."
     if not status.is_complete:
         return f"I attest that the acceptance of {cluster} is not complete. {shown}"
     first = f"I attest that {cluster} is accepted as the standby for {standby.first_site}."
-    return words.joined(
-        first, shown, "The sync's delay, DNS, routing and the way back are not proven.", *_closing(status)
-    )
+    backups = "At the drill, their newest backups were no older than the RPO, and no further apart than that."
+    return words.joined(first, shown, backups, "DNS, routing and the way back are not proven.", *_closing(status))
 
 
 def _cluster_of(site: Evidence) -> str:

@@ -15,12 +15,13 @@ from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.counts import counted
 
 UNPROVEN: Final = (
-    "No drill proves the users' way to the guests (DNS, routing, VLANs, firewall rules) or the way back. The sync's "
-    "delay is unknown, and adds to the worst loss. Only a guest with a command had its application checked."
+    "No drill proves the users' way to the guests (DNS, routing, VLANs, firewall rules) or the way back. "
+    "Only a guest with a command had its application checked."
 )
 TITLE: Final = "Guests that the standby takes over, in the runbook's order"
 COLUMNS: Final = {
-    "Guest": 13, "Result": 12, "Worst loss (RPO)": 16, "Back after (RTO)": 16, "Checked": 30, "Date and run": 13,
+    "Guest": 13, "Result": 12, "Backup age or interval": 16, "Back after (RTO)": 16, "Checked": 30,
+    "Date and run": 13,
 }  # fmt: skip
 
 

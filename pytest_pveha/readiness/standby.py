@@ -119,7 +119,7 @@ def checks_of_backups(takeover: Takeover, objectives: Objectives, tier: str) -> 
     """Return the checks that the tier's backups arrive, and that the standby has what each guest needs."""
     asked = _Tier(takeover, objectives, tier)
     return [
-        Check.of(TOO_OLD, "Backups arrive", f"The backups of tier {tier} arrive within its RPO", asked.arrives),
+        Check.of(TOO_OLD, "Backups arrive", f"Tier {tier} now has backups no older than its RPO", asked.arrives),
         Check.of(LACKING, "Guests can start", f"The standby can restore and start tier {tier}", asked.can_start),
     ]
 

@@ -17,7 +17,7 @@ BLAST = (
 @pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",), may=("closed-network",))
 @pytest.mark.needs(standby=True)
 def test_tier_taken_over(standby_drill, nodes, operator, run, objectives):
-    """The standby brings each of the first site's guests back within its RTO and RPO, in the runbook's order."""
+    """The standby restores each guest within its RTO, in the runbook's order, from a backup no older than its RPO."""
     procedure = standby_drill.procedure
     standby_drill.check_backups()
     operator.follow(procedure.there, procedure.runbook, at=nodes)

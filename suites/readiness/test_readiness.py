@@ -75,5 +75,5 @@ def test_services_are_ready(check, run):
 @pytest.mark.readiness
 @pytest.mark.needs(standby=True)
 def test_standby_is_ready(standby_tier, run):
-    """The first site's backups arrive within their RPO, and the standby has all that their guests need."""
+    """The standby now has backups that are no older than their RPO, and all that their guests need."""
     run.check_each(standby_tier.checks)

@@ -17,7 +17,7 @@ GIVEN_UP: dict[str, str] = {
     "verdict/tests[].repaired/required was True and is False": "every verdict still has it, but those of 24db915 don't",
     "destroy-unreferenced-disks": "a parameter of Proxmox VE that we sent, and no user gave",
     "CARD": "a placeholder in the description of a command",
-    "Age": "a word in the heading of a standby's column, which now shows the worst loss",
+    "Age": "a word in the heading of a standby's column, which now also covers the backups' interval",
     "Further": "a word in the heading of the record's list of unselected tests, which is now one line",
     "along": "a word in an example's docstring",
     "my-site": "the name of the example inventory, which is now prod.yml",

@@ -1,4 +1,4 @@
-"""A standby's guest is proven if the newest drill took it over within its RTO and RPO, and that drill still counts."""
+"""A standby's guest is proven if the newest drill met the objectives of its tier, and that drill still counts."""
 
 from __future__ import annotations
 

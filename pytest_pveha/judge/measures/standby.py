@@ -1,4 +1,4 @@
-"""How long a standby took to bring each guest back, and how much work a takeover could cost.
+"""How long a standby took to bring each guest back, and how old and how far apart its backups were.
 
 Method: contributing/judging.md, "Backups and restores".
 
@@ -148,7 +148,7 @@ def takeover_time(
 
 
 def judge_worst_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return the seconds of work that a takeover could cost the guest, by its backups.
+    """Return the age of the guest's newest backup or the time between its backups, whichever is longer, in seconds.
 
     The lower bound is the newest backup's age, or last week's longest ``gap`` between backups that pruning can't
     explain. The upper bound is at least the ``interval`` of its regular backups, and unknown without one.
@@ -177,9 +177,10 @@ def judge_worst_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     judge_worst_loss,
     "s",
     above="a takeover could have cost {subject} the work of {value} (objective: {objective})",
+    title="backup age or interval",
     remedy="Read the logs of the first site's backup job and of the sync job, and run them more often",
 )
 def worst_loss(guests: Iterable[HasSid]) -> Measure:
-    """The most work that a takeover would cost each guest, by its backups, in seconds. The sync's delay adds to it."""
+    """The age of each guest's newest backup or the time between its backups, whichever is longer, in seconds."""
     guests = tuple(guests)
     return Measure(guests=guests, applies=bool(guests))

@@ -73,9 +73,10 @@ def test_a_drill_with_an_operator_is_recorded_and_repeated_when_it_is_due():
 
         printed = " ".join(here.type("acceptance", SITE, healthy=True).output.split())
         assert "The standby has taken over 3 of 3 guests of Berlin in time." in printed
-        assert "The sync's delay is unknown" in printed
         record = record_of(here)
         assert record["completeness"]["complete"]
+        signed = record["completeness"]["attestation"]
+        assert "of Berlin within the RTO. At the drill, their newest backups were no older than the RPO" in signed
         times = {row["guest"]: row["rto"]["high"] for row in record["standby"]["guests"]}
         assert 3 * 120 < times["ct:102"] < times["vm:101"] - 300 < times["vm:103"] - 300
         assert all(row["rpo"]["high"] == 24 * 3600 for row in record["standby"]["guests"])
