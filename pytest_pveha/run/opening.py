@@ -142,7 +142,7 @@ def write_outlook(
     rto_of_guest = {guest.sid: rto.of(guest) for guest in site.guests}
     storage_of_test_guest = {guest.sid: guest.storage for guest in plan.staging.guests}
     with observer.tolerating("the run has no outlook", SiteError), one_pass(site.clock):
-        forecast = outlook(ClusterState(site), rto_of_guest, storage_of_test_guest, history.times)
+        forecast = outlook(ClusterState(site, needs=True), rto_of_guest, storage_of_test_guest, history.times)
         if forecast.guest_memory is not None:  # no guest is under HA
             forecast = replace(forecast, shortest_rto=min(inventory.model.objectives.failover_rtos.values()))
         forecast.write_to(journal.write)

@@ -17,6 +17,7 @@ from pytest_pveha.logbook.kinds import RecoveryTimes, TakeoverTurn
 from pytest_pveha.observe.condition import ask, wait_until
 from pytest_pveha.observe.ha import nobody_moves
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.offers import read_not_enabled
 from pytest_pveha.observe.site_facts.backups import newest_backups
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.guest_systems import guest_systems
@@ -90,7 +91,7 @@ def read_site(inventory: InventoryFile, site: Site, *, asks_agents: bool = True)
     """Read a connected site. The inventory must have the guests that its rules select. Raises SiteError.
 
     Args:
-        asks_agents: whether to find the VMs without a guest agent, which takes two requests for each.
+        asks_agents: whether to find the VMs without a guest agent, and the services that aren't enabled.
     """
     members, observer = site.cluster.membership(), unrecorded_observer(site)
     if members.cluster != inventory.model.cluster.name:
@@ -206,7 +207,7 @@ def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool, ask
         test_guests = {sid for sid, row in rows.items() if is_test_guest(inventory.written, row)}
         sids = [sid for sid, state in site.cluster.wanted().items() if keeps_running(state) and sid not in test_guests]
         identity_of = identities(guest_systems(site, sids))
-        cluster = ClusterState(site, after_maintenance=True)
+        cluster = ClusterState(site, needs=True, after_maintenance=True)
         start_tasks_by_vmid = cluster.past_starts
         backed_up = _backup_times(site, sids)
         outlooks = outlook(cluster, rtos={}, test_guests={}, earlier=RecoveryTimes()).guests if with_outlooks else {}
@@ -220,7 +221,10 @@ def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool, ask
             last_starts = {task.node: task for task in start_tasks_by_vmid.get(GuestId.of(sid).number, ())}
             failed = {node: task.began for node, task in last_starts.items() if task.error and node != row.node}
             identity = identity_of.get(sid, "")
-            return HaGuest(row.name, row.node, has_agent, identity, its_outlook, failed, backed_up.get(sid, 0))
+            guest = HaGuest(row.name, row.node, has_agent, identity, its_outlook, failed, backed_up.get(sid, 0))
+            if asks_agents and has_agent and its_outlook is not None and row.node in site.nodes:
+                return replace(guest, not_enabled=tuple(sorted(read_not_enabled(site, sid, row.node))))
+            return guest
 
         return in_parallel(sids, read)
 

@@ -85,6 +85,7 @@ class Guest:
             or self._boot_does_not_count(answer)
             or self._failover_does_not_count(answer.forecast)
             or self._does_not_work_elsewhere(answer)
+            or self._would_lose_a_service()
         )
 
     # --- 1. HA would restart it, it has an RTO, and it wasn't late in a test
@@ -234,6 +235,11 @@ class Guest:
         # memory is checked last, so that runs measure everything else meanwhile
         lack = self.site.lack_of_memory(self.sid)
         return gaps.LACKS_MEMORY.because_of(lack) if lack else None
+
+    def _would_lose_a_service(self) -> ProofGap | None:
+        """Return the gap of a service that isn't enabled today, whatever an earlier boot or an older backup showed."""
+        units = self.present.not_enabled
+        return gaps.NOT_ENABLED(missing=list(units)) if units else None
 
     def awaits_its_node(self, testable_nodes: Collection[str]) -> bool:
         """Return whether its own move may show what no trial has, because another node has stood for its node."""

@@ -468,7 +468,8 @@ def _stuck(facts: MobilityFacts, containers: Sequence[str], immovable: Mapping[s
         if hindrance := next(against_stop(facts, sid), None):
             stuck[sid] = str(hindrance)
     for sid in stuck.keys() & immovable.keys():
-        stuck[sid] += f", and it can't leave, because {immovable[sid]}"
+        if immovable[sid] not in stuck[sid]:
+            stuck[sid] += f", and it can't leave, because {immovable[sid]}"
     return stuck
 
 

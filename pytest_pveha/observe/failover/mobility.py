@@ -7,7 +7,7 @@ pve-container 6.1.10 (LXC/Migrate.pm). The rules are listed in contributing/plan
 from __future__ import annotations
 
 import shlex
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Protocol
 
 from pytest_pveha.handles.cluster.preconditions import Preconditions
@@ -91,7 +91,7 @@ def against_move(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveObst
     yield from _rules(state, sid, node)
     yield from obstacles(hardware, home, node, state.storages(), lambda: state.replicas(sid))
     yield from against_migration(facts, sid, node)
-    yield from _against_start(facts, sid, node)
+    yield from against_start(facts.vanished(sid), facts.lacks(sid, node))
 
 
 def against_migration(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveObstacle]:
@@ -132,7 +132,7 @@ def against_stop(facts: MobilityFacts, sid: str) -> Iterator[MoveObstacle]:
     if facts.is_runner(sid):
         yield MoveObstacle("the tests run in it", "run them from a machine outside the cluster")
     yield from against_boot(facts, sid)
-    for lack in _against_start(facts, sid, facts.state.running[sid]):
+    for lack in against_start(facts.vanished(sid), facts.lacks(sid, facts.state.running[sid])):
         yield MoveObstacle(f"it couldn't start again, because {lack.why}", lack.remedy)
 
 
@@ -243,12 +243,12 @@ def _refused_by_proxmox(facts: MobilityFacts, sid: str, node: str) -> Iterator[M
             yield MoveObstacle(f"Proxmox says that {volume} is local")
 
 
-def _against_start(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveObstacle]:
-    """Yield what the guest lacks to start on that node. A live migration needs it too, for its new QEMU."""
-    for drive in facts.vanished(sid):
+def against_start(vanished: Iterable[Drive], lacks: Iterable[str]) -> Iterator[MoveObstacle]:
+    """Yield what keeps a guest from starting on a node. A live migration needs it too, for its new QEMU."""
+    for drive in vanished:
         remedy = EJECT if drive.medium else "make that disk available again"
         yield MoveObstacle(f"{drive.volume} in {drive.key} is no longer available", remedy)
-    yield from map(MoveObstacle, facts.lacks(sid, node))
+    yield from map(MoveObstacle, lacks)
 
 
 def routed_bridges(facts: MobilityFacts, sid: str) -> list[str]:

@@ -50,6 +50,8 @@ class FailoverState:
     """Guest and node → a folder whose data it would lack there, as a clause."""
     has_task: Callable[[str], bool | None] = lambda sid: False
     """Guest → whether a task is working on it."""
+    lost_since_start: Callable[[str], str | None] = lambda sid: None
+    """Guest → what its next start needs and even its own node no longer finds, as a clause."""
 
     @cached_property
     def running(self) -> dict[str, str]:
@@ -185,6 +187,9 @@ def _placed(
         hangs_on = tuple(node for node in chosen if node in troubles and troubles[node].hangs)
         first = next(iter(troubles.values()))
         return replace(outcome, fate="cannot-start", certain=certain, why=first.why, hangs_on=hangs_on)
+    if home in loss.nodes and (why := state.lost_since_start(sid)):
+        # a storage's listing may be incomplete, and another node may have what this one lacks
+        return replace(outcome, fate="cannot-start", certain=False, why=why)
     if NOWHERE in place.nodes:
         return replace(outcome, fate="no-node", certain=False, why="HA's rules may leave it no node")
     return outcome

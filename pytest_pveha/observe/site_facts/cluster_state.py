@@ -17,6 +17,7 @@ from pytest_pveha.handles.nodes.zfs_cache import without_cache
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.replication import Job, Status
 from pytest_pveha.handles.storage.storages import Defined
+from pytest_pveha.observe.failover.mobility import against_start
 from pytest_pveha.observe.failover.model import FailoverState, GuestOutcome, LostParts, failover
 from pytest_pveha.observe.failover.obstacles import ServedNeed
 from pytest_pveha.observe.failover.placement import HaState
@@ -55,8 +56,8 @@ class ClusterState:
     Args:
         hardware: the guests' configurations that were read before. Those that are read now are added.
         gone: nodes that are lost already, although the cluster may not have noticed yet.
-        needs: ask the nodes for the bridges, processors, mappings and paths of all guests. Otherwise that is left to
-            the gate for the inventory's HA guests, unless they use a path of their node.
+        needs: ask the nodes for the bridges, processors, mappings and paths of all guests, and for their disks' files.
+            Otherwise the former are left to the gate for the inventory's HA guests that use no path of their node.
         after_maintenance: let nodes in maintenance take guests, as they will once it is over.
     """
 
@@ -121,6 +122,7 @@ class ClusterState:
         return FailoverState(
             self.ha, self.guests, self.memory, self.hardware, lambda: self.storages, self._replica_nodes, self._reserve,
             self._lacks, cache(self.site.versions), self._served, self._left_data, self._has_task,
+            self._lost_since_start,
         )  # fmt: skip
 
     def failover(self, loss: LostParts) -> Mapping[str, GuestOutcome]:
@@ -334,6 +336,14 @@ class ClusterState:
     def _lacks(self, sid: str, node: str) -> str | None:
         """Return the first thing besides disks that the guest would miss on that node; None if none is known."""
         return self._first(self._missing, sid, node)
+
+    def _lost_since_start(self, sid: str) -> str | None:
+        home = self.running.get(sid, "")
+        return self._first(self._against_start, sid, home) if self._asks_for_all and home in self.site.nodes else None
+
+    def _against_start(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
+        vanished = self._needs.vanished(hardware, home, self.storages)
+        return map(str, against_start(vanished, self._needs.missing(hardware, home, node)))
 
     def _left_data(self, sid: str, node: str) -> str | None:
         return self._first(self._left_or_unread, sid, node)

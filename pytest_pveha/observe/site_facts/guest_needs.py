@@ -88,8 +88,11 @@ class Needs:
             if not device.data and self._starts_without(device, node):
                 yield f"{device.path} ({device.setting}) is missing on {node}"
 
-    def is_gone(self, drive: Drive, home: str, defined: Mapping[str, Defined]) -> bool:
-        """Return whether the drive's file or storage has vanished from ``home``, so that its guest can't restart."""
+    def vanished(self, hardware: Hardware, home: str, defined: Mapping[str, Defined]) -> list[Drive]:
+        """Return the drives whose file or storage has vanished from ``home``, so that their guest can't restart."""
+        return [drive for drive in hardware.drives if self._is_gone(drive, home, defined)]
+
+    def _is_gone(self, drive: Drive, home: str, defined: Mapping[str, Defined]) -> bool:
         if not drive.storage:
             return not self._at(home, guest_paths.exists, drive.volume)
         storage = defined.get(drive.storage)

@@ -97,8 +97,7 @@ class MoveFacts:
         return self._once(self._vanished, sid)
 
     def _vanished(self, sid: str) -> list[Drive]:
-        home, storages = self._home(sid), self._cluster.storages
-        return [drive for drive in self.hardware(sid).drives if self._needs.is_gone(drive, home, storages)]
+        return self._needs.vanished(self.hardware(sid), self._home(sid), self._cluster.storages)
 
     def lacks(self, sid: str, node: str) -> Iterator[str]:
         return self._needs.troubles(self.hardware(sid), self._home(sid), node)

@@ -81,6 +81,8 @@ class HaGuest:
     memory_for_copy: int = 0
     space_for_copy: int = 0
     """The bytes that its restored copy could have now; 0 if they weren't read."""
+    not_enabled: tuple[str, ...] = ()
+    """The services that run in it, and that its next boot wouldn't start."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,7 +146,8 @@ class PresentSite:
         """Return what ``to_json`` described. Raises LookupError, TypeError or AttributeError for anything else."""
         guests = {}
         for sid, row in (data["guests"] or {}).items():
-            guests[sid] = HaGuest(**{**row, "outlook": row["outlook"] and GuestOutlook.from_json(row["outlook"])})
+            outlook = row["outlook"] and GuestOutlook.from_json(row["outlook"])
+            guests[sid] = HaGuest(**{**row, "outlook": outlook, "not_enabled": tuple(row.get("not_enabled", ()))})
         return cls(
             nodes=frozenset(data["nodes"]),
             pve={**data["pve"]},

@@ -9,8 +9,9 @@ from pytest_pveha.sim.defects.definition import Catch, defect
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Guest
+    from pytest_pveha.sim.world.model import Guest, Node
     from pytest_pveha.sim.world.pbs import BackupSnapshot
+    from pytest_pveha.sim.world.storages import Storage
 
 
 def _newest_is(site: Site, **changes: Any) -> None:
@@ -176,7 +177,16 @@ def disk_not_backed_up(site: Site) -> None:
         volume = drives["scsi0"].partition(",")[0].replace("disk-0", "disk-1")
         return drives | {"scsi1": f"{volume},backup=0,size=4G"}
 
+    def listed(volumes: list[dict[str, Any]], storage: Storage, node: Node) -> list[dict[str, Any]]:
+        vmids = [guest.vmid for guest in site.ha_guests[:1] if guest.kind == "vm"]
+        first_disks = [row for row in volumes if row.get("vmid") in vmids and "disk-0" in row["volid"]]
+        second_disks = [
+            row | {"volid": row["volid"].replace("disk-0", "disk-1"), "size": 4 << 30} for row in first_disks
+        ]
+        return [*volumes, *second_disks]
+
     site.replace("guest_drives", second_disk)
+    site.replace("storage_volumes", listed)
 
 
 @defect(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
@@ -59,6 +60,14 @@ def test_a_guest_that_would_stay_down_today_is_not_attested(lab: Lab) -> None:
     assert open_(lab, guests=tied) == open_(lab, "web", guests=tied) == {"vm:102": State.FAILED}
     assert lab.status(guests=tied).verdict == "rejected"
     assert not due(lab, "pve1", guests=tied).reasons
+
+
+def test_a_guest_that_may_not_come_back_whole_today_is_unproven(lab: Lab) -> None:
+    turns(lab)
+    without_disk = web_now(why="scsi1 is no longer available")
+    assert open_(lab, guests=without_disk) == {"vm:102": State.UNPROVABLE}
+    started_by_hand = {"vm:102": replace(web_now()["vm:102"], not_enabled=("nginx.service",))}
+    assert open_(lab, guests=started_by_hand) == {"vm:102": State.UNPROVABLE}
 
 
 @pytest.mark.parametrize(("why", "state"), [(ISO, State.UNPROVABLE), ("", State.MISSING)])
