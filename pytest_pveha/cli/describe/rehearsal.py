@@ -50,7 +50,7 @@ def rehearsal(written: Mapping[str, Any], simulator: Mapping[str, Any] | None) -
         "storages": _storages(written.get("storages", {})),
         "backup": _backup(written.get("backup", {}), block),
         "alerts": _only(written.get("alerts", {}), "every"),
-        "consent": _without(written.get("consent", {}), "approval"),
+        "consent": _without(written.get("consent", {}), "approval", "after_first_loss"),
         "evidence": _without(written.get("evidence", {}), "signing_key", "signer"),
         "simulator": block,
     }
