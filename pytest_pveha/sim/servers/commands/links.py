@@ -158,9 +158,16 @@ def _lines(facts: NodeFacts) -> dict[str, str]:
     cards |= {name: _alone(at, name) for at, name in enumerate(ask("bridges", ["vmbr0"], node), 4)}
     cards |= {name: _shown(at, name, card.link_up) for at, (name, card) in enumerate(_guests_cards(facts).items(), 8)}
     for at, (name, link) in enumerate(further_links(facts).items(), 200):
-        master = f" master {link['master']}" if "master" in link else ""
-        cards[name] = _alone(at, name).replace(" state ", f"{master} state ")
-    return cards | {name: _alone(at, name, up=up) for at, (name, up) in enumerate(_others(facts), 100)}
+        cards[name] = _under(link.get("master"), _alone(at, name))
+    masters = {link["ifname"]: link.get("master") for link in links_with_addresses(facts)}
+    for at, (name, up) in enumerate(_others(facts), 100):
+        cards[name] = _under(masters.get(name), _alone(at, name, up=up))
+    return cards
+
+
+def _under(master: str | None, line: str) -> str:
+    """Return the line of a link as a port of that bridge or bond, if it has one."""
+    return line.replace(" state ", f" master {master} state ") if master else line
 
 
 def _detailed(facts: NodeFacts) -> list[dict[str, Any]]:
