@@ -142,11 +142,11 @@ class Screen:
         return answers
 
     def _warn(self, answers: list[PreflightAnswer]) -> None:
-        """Print as many warnings as fit on the screen, each headline once, and then the number of the rest."""
+        """Print the first warning and as many more as fit on the screen, each headline once. Then count the rest."""
         answers = sorted(answers, key=lambda answer: not (answer.finding and answer.finding.code in _LOSE_BACKUPS))
         rows = {answer.finding.headline if answer.finding else str(answer): _word(answer) for answer in answers}
         for shown, (text, word) in enumerate(rows.items()):
-            if _height(text) > self._free_rows:
+            if shown and _height(text) > self._free_rows:
                 self.row("WARNING", f"and {len(rows) - shown} more")
                 return
             self.row(word, text)

@@ -116,6 +116,6 @@ def test_one_renewed_certificate_only_warns(office: Somebody, tmp_path: Path) ->
     for (name, *words), code in zip(commands, (0, 0, 10), strict=True):
         done = office.shell.pveha(name, inventory, *words)
         assert done.code == code, done.out + done.err
-        assert "is not the one in the inventory" in " ".join(done.out.split())
+        assert "is not the one in the inventory" in " ".join(done.out.split()), done.out
     show(office, **dict.fromkeys(NODES, "renewed"))
     assert office.shell.pveha("check", inventory).code not in (0, 10)
