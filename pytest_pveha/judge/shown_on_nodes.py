@@ -85,7 +85,9 @@ class ShownOnNodes:
         return self._by_trials("hardware", sid, node, by_itself=booted)
 
     def _network(self, sid: str, node: str) -> str:
-        return self._by_trials("network", sid, node, by_itself=(sid, node) in self._reached)
+        """A probe uses one network, and we can't tell which. So it says nothing about a guest that has several."""
+        networks = {trial.subject for trial in self._trials if trial.what == "network" and sid in trial.guests}
+        return self._by_trials("network", sid, node, by_itself=(sid, node) in self._reached and len(networks) <= 1)
 
     def _storage(self, sid: str, node: str) -> str:
         needed = {(storage, node) for storage in self._storages.get(sid, ())}

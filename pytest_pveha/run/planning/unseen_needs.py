@@ -27,6 +27,7 @@ NOT_TRIED = define(
 )
 _FOR_HARDWARE = "Run `pveha plan -v` to see why no test guest can have that hardware"
 _FOR_NO_TRIAL = "Give it a probe under `guests` that this machine reaches. Or add `test_guests`, and grant their trials"
+_FOR_SEVERAL_NETWORKS = "Let test guests join that network. A probe can't show it, because the guest has several"
 _FOR_PROTECTED = "No test guest may run there. Remove {node} from `consent.never_touch`"
 _FOR_STORAGE = "Run an HA guest there that has an agent or a probe, and a disk on that storage"
 
@@ -43,6 +44,7 @@ class RecoveredGuest:
     """Whether we see more than its process."""
     has_network_probe: bool = False
     has_nic: bool = True
+    has_several_networks: bool = False
 
 
 def foreseen_needs(cluster: ClusterState, inventory: InventoryFile, staging: Staging) -> Iterator[Finding]:
@@ -114,7 +116,8 @@ def _recovered(cluster: ClusterState, inventory: InventoryFile) -> Iterator[Reco
             has_network_probe = bool(guest.probes or guest.slow_ports or guest.hosts)
             responds = not guest.shows_only_its_process
             has_nic = hardware is None or bool(hardware.networks)
-            yield RecoveredGuest(sid, node, outcome.nodes, storages, responds, has_network_probe, has_nic)
+            several = hardware is not None and (len(hardware.links) > 1 or any(nic.trunks for nic in hardware.nics))
+            yield RecoveredGuest(sid, node, outcome.nodes, storages, responds, has_network_probe, has_nic, several)
 
 
 def without_network_trial(guests: Iterable[RecoveredGuest]) -> Iterator[Finding]:
@@ -164,10 +167,11 @@ def unseen_needs(
 
 
 def _unseen_network(guest: RecoveredGuest, trial: Trial, moves_to: str | None) -> Iterator[Finding]:
-    """Yield a finding unless the guest's own probe shows the network on its only recovery node."""
-    seen_on = moves_to if guest.has_network_probe else None
+    """Yield a finding unless the guest's own probe shows its only network on its only recovery node."""
+    seen_on = moves_to if guest.has_network_probe and not guest.has_several_networks else None
     if node := _other_than(guest, seen_on):
-        yield NOT_TRIED(guest.sid, trial.detail, need=f"network {trial.subject}", node=node)
+        finding = NOT_TRIED(guest.sid, trial.detail, need=f"network {trial.subject}", node=node)
+        yield finding.advising(_FOR_SEVERAL_NETWORKS) if guest.has_several_networks else finding
 
 
 def _unseen_hardware(guest: RecoveredGuest, trial: Trial, moves_to: str | None, *, restarts: bool) -> Iterator[Finding]:

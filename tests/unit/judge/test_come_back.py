@@ -12,6 +12,7 @@ from pytest_pveha.judge.forecasts import result_of_guest
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.recovery import GuestRecovery, recoveries_of
 from pytest_pveha.judge.recovery_times import measured, updated
+from pytest_pveha.judge.shown_on_nodes import ShownOnNodes
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.judge.stored_tests import FaultForecast, GuestForecast, JudgedTest
 from pytest_pveha.judge.stored_verdict import Verdict
@@ -142,6 +143,13 @@ def test_only_measured_lower_bounds_reject_and_only_a_measured_boot_is_green(
 )
 def test_only_what_was_shown_on_the_recovery_node_counts(trials: list[Entry], storage: str, result: str) -> None:
     assert outcome(journal(booted(20, 25), *trials, storage=storage))[1] == result
+
+
+@pytest.mark.parametrize(("untried", "shown"), [(["vmbr0"], "passed"), (["vmbr0", "vmbr0 VLANs 2-4094"], "unknown")])
+def test_a_probe_stands_in_only_for_the_trial_of_an_only_network(untried: list[str], shown: str) -> None:
+    trials = [Entry("trial", Trial("network", name, "", "unknown", ["vm:101"], "").to_json(), TEST) for name in untried]
+    run = gather(chained(journal(RecoveryTimes(), *trials)))
+    assert ShownOnNodes(run, run.outlook, {}).of("vm:101", GUEST)["network"] == shown
 
 
 def test_no_guest_is_green_after_a_failover_that_failed() -> None:

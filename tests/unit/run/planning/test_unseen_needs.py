@@ -34,6 +34,10 @@ def test_a_probe_shows_an_untried_network_only_where_its_guest_moves(has_probe, 
     assert found == ([] if is_seen else [(DB.sid, "network vmbr0 VLAN 3")])
 
 
+def test_a_probe_shows_none_of_several_networks():
+    assert needs([replace(DB, has_several_networks=True)], "pve2", [TRUNK]) == [(DB.sid, "network vmbr0 VLAN 3")]
+
+
 def test_without_a_network_trial_only_a_probe_shows_a_network():
     unprobed = replace(DB, sid="vm:102", has_network_probe=False)
     guests = [DB, unprobed, replace(unprobed, sid="vm:103", has_nic=False)]
