@@ -11,7 +11,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storage.multipath import groups_on_drbd
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, LVM, Defined, mounts
 
-_LINSTOR = ("drbd", "linstor")
+_KEEP_COPIES_ON_NODES = ("drbd", "linstor", "storpool", "vitastor", "moosefs")
 _LOCALHOST = ("localhost", "127.0.0.1", "::1")
 
 
@@ -32,7 +32,7 @@ def storages_on_nodes(storages: Iterable[Defined], nodes: Nodes, addresses: Iter
         if not storage.content & HOLDS_GUESTS:
             continue
         server = enabled.get(storage.base, storage).server  # LVM has the server of its base storage
-        if storage.type in _LINSTOR:
+        if storage.type in _KEEP_COPIES_ON_NODES:
             reasons[storage.name] = f"its type is {storage.type}"
         elif server and _is_node(server, hosts):
             reasons[storage.name] = f"its server {server} is a node"

@@ -81,6 +81,7 @@ LVM_ON = "/dev/{0} {0}  disk   \n/dev/mapper/vg-vm--1 dm-3 {0} lvm   \n"
         ("dir", {"path": "/mnt/a/b"}, "/dev/sda / ext4 rw\nlocalhost:/a /mnt/a fuse.glusterfs rw\n", True),
         ("dir", {"path": "/mnt/a"}, "/dev/drbd1 /mnt/a ocfs2 rw\n", True),
         ("dir", {"path": "/mnt/a"}, "192.0.2.1:/ /mnt/a ceph rw\n", False),
+        ("vitastor", {}, "", True),
         ("vendor", {}, "", False),
     ],
 )
