@@ -414,6 +414,12 @@ BOOT_UNSEEN: Final = GapCode(
     "We tested its node, but didn't see this guest boot.",
     "Give it a probe that reaches it, under `guests` in the inventory.",
 )
+START_UNSEEN: Final = GapCode(
+    "start-unseen",
+    _UNPROVABLE,
+    "We never saw it start with its hook script or devices, and its copy booted without them.",
+    "Migrate or restart it once, so that its start is in the task history.",
+)
 NOT_SHUT_DOWN: Final = GapCode("not-shut-down", _UNPROVABLE)
 HOME_RULED_OUT: Final = GapCode(
     "home-ruled-out",

@@ -28,6 +28,7 @@ from pytest_pveha.inventory.selected_guests import by_rules
 from pytest_pveha.judge.naming import stayed_down
 from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.stored_come_back import InTime
+from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.terms.come_back import ONLY_AGENT, WOULD_MISS_RTO
 from pytest_pveha.terms.completeness import Kind
@@ -86,6 +87,7 @@ class Guest:
             or self._failover_does_not_count(answer.forecast)
             or self._does_not_work_elsewhere(answer)
             or self._would_lose_a_service()
+            or self._start_was_never_seen(answer.forecast)
         )
 
     # --- 1. HA would restart it, it has an RTO, and it wasn't late in a test
@@ -240,6 +242,11 @@ class Guest:
         """Return the gap of a service that isn't enabled today, whatever an earlier boot or an older backup showed."""
         units = self.present.not_enabled
         return gaps.NOT_ENABLED(missing=list(units)) if units else None
+
+    def _start_was_never_seen(self, forecast: GuestRecovery) -> ProofGap | None:
+        """Return the gap of a guest whose hook script or devices may delay its start by any time."""
+        is_timed_by_copy = forecast.boot is not None and forecast.boot.by != Timed.RESTART
+        return gaps.START_UNSEEN() if is_timed_by_copy and forecast.outlook.start_unseen else None
 
     def awaits_its_node(self, testable_nodes: Collection[str]) -> bool:
         """Return whether its own move may show what no trial has, because another node has stood for its node."""

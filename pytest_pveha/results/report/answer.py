@@ -277,8 +277,6 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
     yield from _untested_nodes(site)
     if by_agent := [guest.name for guest in proven if guest.only_agent]:
         yield f"For {listed(by_agent, _MOST_LIMITED)}, we timed only a first sign of life, such as a ping."
-    if unseen := _never_seen_starting(site, proven):
-        yield f"We never saw {listed(unseen, _MOST_NAMED)} start, so a slow hook script or device would add time."
     with_fewer = {guest.sid for guest in site.forecasts if guest.booted_with_fewer}
     if names := [guest.name for guest in proven if guest.sid in with_fewer and not guest.boot.had_its_neighbours]:
         yield f"{listed(names, _MOST_NAMED)} booted with fewer guests than HA may start at once, and may be slower."
@@ -319,13 +317,6 @@ def unseen_services(names: Sequence[str], proven: int, most: int) -> str:
     """Return the caveat for guests whose services we couldn't compare. It names them unless that is all."""
     where = "" if len(names) == proven else f" in {listed(names, most, conjunction='or')}"
     return f"A service{where} may start later or not at all, unless a probe asks its port."
-
-
-def _never_seen_starting(site: KnownSite, proven: Sequence[_Proven]) -> list[str]:
-    """Return the names of the proven guests whose boot was timed on a copy, and whose own start was never seen."""
-    timed_by_copy = {guest.sid: guest.name for guest in proven if guest.boot.by != Timed.RESTART}
-    never_seen = [guest.sid for guest in site.forecasts if guest.outlook.start_unseen]
-    return [timed_by_copy[sid] for sid in never_seen if sid in timed_by_copy]
 
 
 def _without_ha(site: KnownSite) -> Iterator[str]:
