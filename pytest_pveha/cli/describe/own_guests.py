@@ -9,7 +9,7 @@ from pytest_pveha.cli.describe.guest_blocks import SILVER
 from pytest_pveha.cli.describe.source import Source
 from pytest_pveha.cli.describe.storage_blocks import free_range, restores_onto, served
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.network.ring_cards import wiring
+from pytest_pveha.handles.network.ring_cards import RingWiring, wiring
 from pytest_pveha.handles.storage.storages import PBS, Defined
 
 _FIRST, _FEWEST = 9100, 40
@@ -38,17 +38,26 @@ def propose(source: Source, draft: Draft) -> None:
         first, restore_vmids = max(_FIRST, high + 1), range(low, high + 1)
         count = max(_FEWEST, len(draft.get("nodes")) * len(for_vm_disks))
         draft.put("test_guests", "ids", value=free_range(source, first, count, restore_vmids), guess="free numbers")
+        bridges_for_vlans = ["vmbr0"]
+        with suppress(SiteError):
+            wired = source.any_node(lambda node: wiring(node, source.deadline()))
+            keep_off_public_bridges(wired, draft)
+            bridges_for_vlans = _bridges_for_vlans(wired)
         if has_no_ha_guests:
-            draft.bridges_for_vlans = _bridges_for_vlans(source)
+            draft.bridges_for_vlans = bridges_for_vlans
 
 
-def _bridges_for_vlans(source: Source) -> list[str]:
+def keep_off_public_bridges(wired: RingWiring, draft: Draft) -> None:
+    """Keep test guests off each bridge with a public address, because nobody can undo a provider's lock."""
+    if public := sorted(filter(wired.is_public, wired.guest_bridges())):
+        why = "public addresses; delete this line if no provider locks your servers for a new MAC address"
+        draft.put("test_guests", "avoid_bridges", value=public, guess=why)
+
+
+def _bridges_for_vlans(wired: RingWiring) -> list[str]:
     """Return a node's bridges that have an uplink of their own. The network trial finds VNets by itself."""
-    with suppress(SiteError):
-        wired = source.any_node(lambda node: wiring(node, source.deadline()))
-        bridges = [name for name in sorted(wired.guest_bridges()) if not wired.is_on_a_vlan(name)]
-        return [name for name in bridges if wired.cards(name)] or bridges  # Open vSwitch doesn't show its NICs
-    return ["vmbr0"]
+    bridges = [name for name in sorted(wired.guest_bridges()) if not wired.is_on_a_vlan(name)]
+    return [name for name in bridges if wired.cards(name)] or bridges  # Open vSwitch doesn't show its NICs
 
 
 def _propose_proofs(source: Source, draft: Draft, shared: list[Defined], for_restores: Defined) -> None:

@@ -126,6 +126,10 @@ class RingWiring:
         own = (str(row["local"]) for row in self.links.get(name, {}).get("addr_info", ()))
         return frozenset(address for address in own if not ip_address(address).is_link_local)
 
+    def is_public(self, name: str) -> bool:
+        """Return whether the node has a public IPv4 address on that link, as a rented server does."""
+        return any(address.version == 4 and address.is_global for address in map(ip_address, self.addresses_on(name)))
+
     def addresses_in(self, bridge: str, vlan: int) -> frozenset[str]:
         """Return the node's own addresses in a network of guests: on the bridge, or on its VLAN interface."""
         if not vlan:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from ipaddress import ip_address
 from typing import ClassVar, Final, Self
 
 from pytest_pveha.errors import ProtocolError, SiteError, Unreachable
@@ -118,8 +117,7 @@ def _shared(networks: Sequence[GuestNetwork]) -> list[GuestNetwork]:
 
 
 def _is_public(survey: TrialSurvey, bridge: str) -> bool:
-    addresses = [ip_address(text) for wiring in survey.wiring.values() for text in wiring.addresses_on(bridge)]
-    return any(address.version == 4 and address.is_global for address in addresses)
+    return any(wiring.is_public(bridge) for wiring in survey.wiring.values())
 
 
 def in_turns(networks: Sequence[GuestNetwork]) -> list[Sequence[GuestNetwork]]:

@@ -6,6 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from pytest_pveha.cli.describe.draft import Draft
+from pytest_pveha.cli.describe.own_guests import keep_off_public_bridges
 from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.runs_on_nodes import remembered
@@ -303,6 +305,15 @@ def test_the_plan_warns_of_a_bridge_with_a_public_address(address, public):
     survey.wiring["pve1"].links[PLAIN]["addr_info"].append({"local": address})
     planned = NetworkTrial.plan(survey)
     assert (planned.public, any("avoid_bridges" in risk for risk in planned.risks)) == (public, bool(public))
+
+
+@pytest.mark.parametrize(("address", "avoided"), [("10.1.2.3", None), ("1.2.3.4", [PLAIN])])
+def test_init_keeps_test_guests_off_a_bridge_with_a_public_address(address, avoided):
+    wired = TrialSurvey(Cluster().played.site).wiring["pve1"]
+    wired.links[PLAIN]["addr_info"].append({"local": address})
+    draft = Draft()
+    keep_off_public_bridges(wired, draft)
+    assert draft.get("test_guests", "avoid_bridges") == avoided
 
 
 def night_with_the_trial(*lacking, beside=()):
