@@ -158,7 +158,7 @@ String inWords(Integer code, boolean ran) {
         6: ran ? 'not proven, or the record is incomplete' : 'no test ran, and a person must act',
         7: 'THE SITE IS NOT HEALED',
         9: 'accepted, but worse than the last accepted run',
-        10: 'a restart may have left a service down, or the token, consent or a certificate must be renewed',
+        10: 'the token, consent or a certificate must be renewed',
     ]
     return words[code] ?: "did not finish (exit code ${code})"
 }

@@ -56,7 +56,7 @@ UNRECORDED = 8
 REGRESSION = 9
 """Exit code with ``--pveha-fail-on regression``: accepted, but worse than the earlier run."""
 WARNED = 10
-"""Exit code: accepted, but a restart may have left a service down, or ``--pveha-fail-on`` names one of its warnings."""
+"""Exit code: accepted, but ``--pveha-fail-on`` names one of its warnings."""
 
 
 SUMMARY = pytest.StashKey[Summary]()
