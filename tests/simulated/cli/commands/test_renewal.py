@@ -75,7 +75,7 @@ def test_a_new_container_is_named_with_its_command_and_another_node_takes_the_tu
     for part in ended.output.split("= acceptance record ="):
         assert "pct set 104 --tags pveha-restart" in " ".join(part.split()), ended.output
     assert ({node for node, _ in deaths(truth)}, set(moves(truth))) == ({"pve2"}, {102})
-    assert (ended.returncode, gaps_of(site, ended)) == (6, {"ct:104"}), ended.output
+    assert (ended.returncode, gaps_of(site, ended)) == (6, {"ct:104", "restore", "restore:ct:104"}), ended.output
     assert stood_for(site) == {"pve1": ["pve2"], "pve2": [], "pve3": ["pve2"]}
 
 
