@@ -51,7 +51,7 @@ class SiteLook:
         present = None
         if self.may_connect and self._status_needs_the_cluster:
             with self._progress.busy("reading the cluster, to see what is due"):
-                present = look(self._inventory)
+                present = look(self._inventory, reads_services=not self._request.only_plans)
         folder = reports(self._config)
         searches = self.may_connect and self._status_needs_outages and (present is None or present.is_live)
         if searches:

@@ -49,15 +49,15 @@ _ARRIVES: Final = 60.0
 """Seconds to wait for guests that HA is moving."""
 
 
-def look(inventory: InventoryFile) -> PresentSite:
+def look(inventory: InventoryFile, *, reads_services: bool = True) -> PresentSite:
     """Read the site, as far as it responds. Read nothing during another run, whose faults aren't the site's."""
     try:
-        return look_between_runs(inventory)
+        return look_between_runs(inventory, reads_services=reads_services)
     except SiteBusy as busy:
         return unseen(inventory, str(busy))
 
 
-def look_between_runs(inventory: InventoryFile) -> PresentSite:
+def look_between_runs(inventory: InventoryFile, *, reads_services: bool = True) -> PresentSite:
     """Read the site, as far as it responds. Raises SiteBusy while another process tests or heals it."""
     try:
         if notice := running_notice(inventory):  # first, because the cluster may not respond during a fault
@@ -66,7 +66,7 @@ def look_between_runs(inventory: InventoryFile) -> PresentSite:
             inventory = with_found_guests(inventory)
             with visited(inventory) as site:
                 _refuse_beside_another_run(site)
-                return read_site(inventory, site)
+                return read_site(inventory, site, reads_services=reads_services)
     except SiteBusy:
         raise
     except PvehaError as error:
@@ -87,11 +87,14 @@ def unseen(inventory: InventoryFile, why: str) -> PresentSite:
     return PresentSite(runs=run_list.on_this_machine(inventory), unchecked=[sentence])
 
 
-def read_site(inventory: InventoryFile, site: Site, *, asks_agents: bool = True) -> PresentSite:
+def read_site(
+    inventory: InventoryFile, site: Site, *, asks_agents: bool = True, reads_services: bool = True
+) -> PresentSite:
     """Read a connected site. The inventory must have the guests that its rules select. Raises SiteError.
 
     Args:
-        asks_agents: whether to find the VMs without a guest agent, and the services that aren't enabled.
+        asks_agents: whether to find the VMs without a guest agent.
+        reads_services: whether to ask the other guests for services that aren't enabled. That runs programs in each.
     """
     members, observer = site.cluster.membership(), unrecorded_observer(site)
     if members.cluster != inventory.model.cluster.name:
@@ -113,6 +116,8 @@ def read_site(inventory: InventoryFile, site: Site, *, asks_agents: bool = True)
             guests = _ha_guests(
                 inventory, site, with_outlooks=len(online) == len(members.online), asks_agents=asks_agents
             )
+            if asks_agents and reads_services:
+                guests = _with_services(site, guests)
     except SiteError as error:
         unchecked.append(f"New HA guests weren't checked, because the guests couldn't be read ({error}).")
     if work_in_progress:
@@ -221,12 +226,21 @@ def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool, ask
             last_starts = {task.node: task for task in start_tasks_by_vmid.get(GuestId.of(sid).number, ())}
             failed = {node: task.began for node, task in last_starts.items() if task.error and node != row.node}
             identity = identity_of.get(sid, "")
-            guest = HaGuest(row.name, row.node, has_agent, identity, its_outlook, failed, backed_up.get(sid, 0))
-            if asks_agents and has_agent and its_outlook is not None and row.node in site.nodes:
-                return replace(guest, not_enabled=tuple(sorted(read_not_enabled(site, sid, row.node))))
-            return guest
+            return HaGuest(row.name, row.node, has_agent, identity, its_outlook, failed, backed_up.get(sid, 0))
 
         return in_parallel(sids, read)
+
+
+def _with_services(site: Site, guests: dict[str, HaGuest]) -> dict[str, HaGuest]:
+    """Return the guests, each with the services that run in it without being enabled."""
+
+    def read(sid: str) -> HaGuest:
+        guest = guests[sid]
+        if not guest.has_agent or guest.outlook is None or guest.node not in site.nodes:
+            return guest
+        return replace(guest, not_enabled=tuple(sorted(read_not_enabled(site, sid, guest.node))))
+
+    return in_parallel(list(guests), read)
 
 
 def _backup_times(site: Site, sids: Sequence[str]) -> dict[str, int]:

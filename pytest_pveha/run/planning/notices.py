@@ -16,6 +16,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.logbook.kinds import Timed
+from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.observe.failover.mobility import would_stay_down
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import read_not_enabled
@@ -126,10 +127,16 @@ def known_losses(document: RunPlan, history: History) -> Iterator[str]:
             )
 
 
-def services_not_enabled(observer: Observer, document: RunPlan, scene: PlanScene) -> Iterator[str]:
-    """Yield what to repair in each guest that a fault would stop, and that runs a service which isn't enabled."""
+def services_not_enabled(
+    observer: Observer, document: RunPlan, scene: PlanScene, emptied: Sequence[Evacuation] = ()
+) -> Iterator[str]:
+    """Yield what to repair in each guest that a fault would stop, and that runs a service which isn't enabled.
+
+    A guest that restarts or shuts down to leave its node has been asked already.
+    """
+    asked = {sid for evacuation in emptied for sid in (*evacuation.restarts, *evacuation.shutdowns)}
     stopped = {guest.id for guest in document.price.guests if guest.crashes or guest.restarts} if document.price else ()
-    guests = {guest.id: guest for guest in scene.guests if guest.id in stopped}
+    guests = {guest.id: guest for guest in scene.guests if guest.id in stopped and guest.id not in asked}
     running = {sid: row.node for sid, row in observer.site.cluster.guests().items() if sid in guests}
     for sid, units in in_parallel(
         sorted(running), lambda sid: read_not_enabled(observer.site, sid, running[sid])

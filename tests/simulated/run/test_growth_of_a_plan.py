@@ -81,7 +81,8 @@ def test_a_further_guest_adds_only_work_about_itself() -> None:
     about_a_guest = {
         request: count for request, count in sent.items() if re.match(r"(GET|POST) .*/(qemu|lxc)/1\d\d/", request)
     }
-    assert set(about_a_guest.values()) == {1}, about_a_guest
+    assert {request for request, count in about_a_guest.items() if count > 1} == set()
+    assert about_a_guest
     assert sent.total() - few_sent.total() <= PER_GUEST * added + UNITS_OF_A_CONTAINER, sent - few_sent
     for place in LISTS_OF_GUESTS:
         assert 0 < parsed[place] < few_parsed[place] + added, place

@@ -9,7 +9,7 @@ import pytest
 from pytest_pveha.observe.failover.evacuation import evacuation
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.results.history.present_site import HaGuest
-from pytest_pveha.run.present import _ha_guests
+from pytest_pveha.run.present import _ha_guests, _with_services
 from tests.support.moves_kit import Moving, guest
 
 SID = "vm:110"
@@ -18,7 +18,8 @@ SECOND_DISK = "nas:110/vm-110-disk-1.qcow2"
 
 
 def as_seen_now(site: Moving) -> HaGuest:
-    return _ha_guests(site.inventory(), site.site, with_outlooks=True, asks_agents=True)[SID]
+    guests = _ha_guests(site.inventory(), site.site, with_outlooks=True, asks_agents=True)
+    return _with_services(site.site, guests)[SID]
 
 
 def test_a_guest_whose_disk_is_gone_may_stay_down(tmp_path: Path) -> None:
