@@ -8,7 +8,7 @@ guest that was restored from its backup.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -41,13 +41,17 @@ from pytest_pveha.terms.tasks import STARTS
 
 NETWORK_WAIT: Final = 120.0
 """Seconds that a copy may lose because it lacks its network: the default of systemd-networkd-wait-online(8)."""
+SLOW_TEST_GUEST: Final = 120.0
+"""Seconds beyond which a test guest's boot shows that something delays crashed guests. It usually needs a few."""
 
 
 def measured(facts: RunFacts) -> RecoveryTimes:
     """Return the failover times and the guests' boot times that this run measured, each as one range."""
-    failovers = {lost: _range_of(timings) for lost, timings in _timings(facts, _failovers).items()}
+    test_guests = production.own(facts)
+    timings_by_role = _timings(facts, lambda test: _failovers(test, test_guests))
+    failovers = {lost: _range_of(timings) for lost, timings in timings_by_role.items()}
     boots = _boot_times(facts)
-    for sid in production.own(facts):  # test guests are left out
+    for sid in test_guests:  # test guests are left out
         boots.pop(sid, None)
     return RecoveryTimes(failovers, boots, _rejoin_times(facts) or None)
 
@@ -342,7 +346,7 @@ def _between(start: Span, end: Span) -> Timed:
     return Timed(seconds_down(max(0, end[0] - start[1])), seconds_up(max(0, end[1] - start[0])))
 
 
-def _failovers(test: TestFacts) -> Iterator[tuple[str, Timed]]:
+def _failovers(test: TestFacts, test_guests: Collection[str]) -> Iterator[tuple[str, Timed]]:
     """Yield the lost node's role, and the time from its sudden loss until the first of its guests started elsewhere.
 
     Only a test with one fault that cost one node yields anything.
@@ -365,7 +369,17 @@ def _failovers(test: TestFacts) -> Iterator[tuple[str, Timed]]:
     if starts and len(lost_nodes) == 1:
         was_master = any(seen.old in lost_nodes and seen.high >= lost_since for seen in test.told("master"))
         role = RecoveryTimes.MASTER if was_master else RecoveryTimes.OTHER
-        yield role, _between(effect, min(starts))
+        timed = _between(effect, min(starts))
+        yield role, replace(timed, high=round(timed.high + _delay_after_crash(test, test_guests), 3))
+
+
+def _delay_after_crash(test: TestFacts, test_guests: Collection[str]) -> float:
+    """Return the boot time of a test guest that was very slow after the failover, or else 0.
+
+    The same may delay any crashed guest, and neither its clean restart nor its copy would show that.
+    """
+    boots = [boot for sid, boot in _boots(test, {}) if sid in test_guests]
+    return max((boot.high for boot in boots if boot.low > SLOW_TEST_GUEST), default=0.0)
 
 
 def _boots(test: TestFacts, guests: Mapping[str, GuestOutlook]) -> Iterator[tuple[str, Timed]]:

@@ -22,6 +22,7 @@ from pytest_pveha.logbook.kinds import (
     ExpectLine,
     GuestOutlook,
     OutlookLine,
+    ProductionLine,
     RecoveryTimes,
     Services,
     Timed,
@@ -200,6 +201,20 @@ def test_neither_a_process_nor_a_live_migration_shows_a_boot(kind: str, change: 
 def test_a_copy_bounds_the_boot_of_a_vm(sid: str, live: bool, bounds: object) -> None:
     entries = restore_of(sid, live=live)
     assert [(boot.low, boot.high) for boot in measured(gather(chained(entries))).boots.values()] == bounds
+
+
+@pytest.mark.parametrize(
+    ("test_guests", "responds_at", "latest"), [(["vm:101"], 400, 402), (["vm:101"], 200, 128.5), ([], 400, 128.5)]
+)
+def test_a_test_guest_that_boots_very_slowly_after_its_crash_lengthens_the_failover(
+    test_guests: list[str], responds_at: int, latest: float
+) -> None:
+    first, *rest = (entry for entry in accepted_run() if entry.kind != "samples")
+    production = Entry("production", ProductionLine(test_guests=test_guests).to_json())
+    streaks = [("good", -30, -0.1), ("bad", 0, responds_at - 0.1), ("good", responds_at, 500)]
+    answers = [samples("tcp:vm:101", *streak) for streak in streaks]
+    (failover,) = measured(gather(chained([first, production, *rest[:-3], *answers, *rest[-3:]]))).failovers.values()
+    assert (failover.low, failover.high) == pytest.approx((126, latest), abs=1)
 
 
 @pytest.mark.parametrize("sid", [DB, "ct:200"])
