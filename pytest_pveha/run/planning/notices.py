@@ -38,6 +38,7 @@ from pytest_pveha.scenario.roles import is_single
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding, some
 from pytest_pveha.terms.found_guests import Found, guest_changes
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.left_out import (
     DESELECTED,
     IN_NO_NIGHT,
@@ -135,6 +136,7 @@ def services_not_enabled(
     A guest that restarts or shuts down to leave its node has been asked already.
     """
     asked = {sid for evacuation in emptied for sid in (*evacuation.restarts, *evacuation.shutdowns)}
+    asked |= {sid for evacuation in emptied for sid in evacuation.moves if GuestId.of(sid).is_container}
     stopped = {guest.id for guest in document.price.guests if guest.crashes or guest.restarts} if document.price else ()
     guests = {guest.id: guest for guest in scene.guests if guest.id in stopped and guest.id not in asked}
     running = {sid: row.node for sid, row in observer.site.cluster.guests().items() if sid in guests}
