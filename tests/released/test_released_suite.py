@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import pytest
 from benches import new_bench
 from interface import lost
-from releases import COLLECTED_ON, RELEASES, let_production_crash, of, unpack, unpacked
+from releases import COLLECTED_ON, RELEASES, let_production_crash, of, raise_rto, unpack, unpacked
 
 from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.logbook.rules import RULES
@@ -62,6 +62,7 @@ def played(request: pytest.FixtureRequest) -> Iterator[Played]:
     with new_bench() as bench:
         shutil.copy(release / "inventories" / "sim-3node.yml", bench.project / "sim.yml")
         let_production_crash(bench.project / "sim.yml")
+        raise_rto(bench.project / "sim.yml")
         shutil.copytree(release / "suite", bench.project / "suites", dirs_exist_ok=True)
         then = unpacked(release / "run.tar.xz", bench.project / "reports" / "sim-3node")
         yield Played(

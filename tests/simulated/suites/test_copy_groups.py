@@ -157,16 +157,16 @@ def test_copies_that_dont_fit_together_boot_in_turns_but_with_as_many_as_ha_star
     guests = [guest(f"vm:10{number}", memory="20 GiB", memory_used="1 GiB") for number in (1, 2, 3)]
     outcome = restored(*guests, boots_slow_down=1.0)
     assert set(verdicts(outcome).values()) == {"accepted"}, outcome.output
-    assert [group["copies"] for group in groups(outcome).values()] == [2, 2, 2]
-    assert restores(outcome) == ["vm:101", "vm:102", "vm:103", "vm:101"]
-    assert boots(outcome)["vm:103"]["high"] > 18
+    assert [group["copies"] for group in groups(outcome).values()] == [3, 3, 3]
+    assert restores(outcome) == ["vm:101", "vm:102", "vm:103", "vm:103", "vm:101", "vm:102"]
+    assert boots(outcome)["vm:103"]["high"] > 27
 
 
 @pytest.mark.slow
 def test_the_company_of_a_large_copy_gets_less_memory():
     outcome = restored(*(guest(f"vm:10{number}", memory="36 GiB", memory_used="1 GiB") for number in (1, 2, 3)))
     assert set(verdicts(outcome).values()) == {"accepted"}, outcome.output
-    assert [group["copies"] for group in groups(outcome).values()] == [2, 2, 2]
+    assert [group["copies"] for group in groups(outcome).values()] == [3, 3, 3]
     plans = [line.data["params"] for line in outcome.journal if line.kind == "fault.plan"]
     assert {(plan["is_needed"], plan["memory"] == 36 * 2**30) for plan in plans} == {(False, True), (True, False)}
 
