@@ -77,7 +77,7 @@ def test_only_the_command_right_after_a_job_keeps_the_old_record(lab: Lab, owner
     site, patch = lab.reports / "lab", owner.monkeypatch
 
     def records_after_the_command() -> int:
-        assert pveha("acceptance", "--no-connect", lab.path, "--reports", lab.reports) == 0
+        assert pveha("acceptance", "--no-connect", lab.path, "--reports", lab.reports) == 6  # web is unproven
         return len(record_folders(site))
 
     patch.setattr(LiveClock, "utc", lambda clock: NOW)
