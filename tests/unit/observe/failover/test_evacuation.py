@@ -25,6 +25,7 @@ def emptying(state: FailoverState, targets=NODES, reserved: int = 0) -> Evacuati
         held_memory=lambda sid: state.guests[sid].memory,
         is_runner=lambda sid: False,
         needed=lambda sids: {},
+        not_enabled=lambda sid: (),
         **dict.fromkeys(("volumes", "pending", "vanished", "machines", "private_bridges"), lambda name: frozenset()),
     )
     return evacuation(facts, "n1", dict.fromkeys(targets, reserved), {"vm:9100"})
