@@ -18,6 +18,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.shape import Shape, model
 from pytest_pveha.observe.freezes import despite_freeze
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import once_per_pass
 
 GUEST_TIMEOUT: Final = 30.0
 """Seconds allowed for one of our own programs in a guest."""
@@ -138,6 +139,10 @@ def read_offer(observer: Observer, sid: str, node: str) -> Offer:
 
 def read_not_enabled(site: Site, sid: str, node: str) -> frozenset[str]:
     """Return the running units of a guest that nothing starts at boot; none if it can't tell us now."""
+    return once_per_pass((site.nodes, read_not_enabled, sid, node), lambda: _not_enabled(site, sid, node))
+
+
+def _not_enabled(site: Site, sid: str, node: str) -> frozenset[str]:
     inside = site.inside(sid, node)
     with suppress(SiteError):  # the run asks again before the stop
         units = {} if inside.is_windows() else systemd_units(inside, site.clock.deadline(GUEST_TIMEOUT))

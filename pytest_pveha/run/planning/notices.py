@@ -16,7 +16,6 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.logbook.kinds import Timed
-from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.observe.failover.mobility import would_stay_down
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import read_not_enabled
@@ -38,7 +37,6 @@ from pytest_pveha.scenario.roles import is_single
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding, some
 from pytest_pveha.terms.found_guests import Found, guest_changes
-from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.left_out import (
     DESELECTED,
     IN_NO_NIGHT,
@@ -128,17 +126,10 @@ def known_losses(document: RunPlan, history: History) -> Iterator[str]:
             )
 
 
-def services_not_enabled(
-    observer: Observer, document: RunPlan, scene: PlanScene, emptied: Sequence[Evacuation] = ()
-) -> Iterator[str]:
-    """Yield what to repair in each guest that a fault would stop, and that runs a service which isn't enabled.
-
-    A guest that restarts or shuts down to leave its node has been asked already.
-    """
-    asked = {sid for evacuation in emptied for sid in (*evacuation.restarts, *evacuation.shutdowns)}
-    asked |= {sid for evacuation in emptied for sid in evacuation.moves if GuestId.of(sid).is_container}
+def services_not_enabled(observer: Observer, document: RunPlan, scene: PlanScene) -> Iterator[str]:
+    """Yield what to repair in each guest that a fault would stop, and that runs a service which isn't enabled."""
     stopped = {guest.id for guest in document.price.guests if guest.crashes or guest.restarts} if document.price else ()
-    guests = {guest.id: guest for guest in scene.guests if guest.id in stopped and guest.id not in asked}
+    guests = {guest.id: guest for guest in scene.guests if guest.id in stopped}
     running = {sid: row.node for sid, row in observer.site.cluster.guests().items() if sid in guests}
     for sid, units in in_parallel(
         sorted(running), lambda sid: read_not_enabled(observer.site, sid, running[sid])

@@ -228,7 +228,7 @@ class PlanSurvey:
         findings.document = self._planner.priced(
             document, tests, facts, findings.pace, findings.decisions, self._staging
         )
-        findings.risks += services_not_enabled(observer, findings.document, scene, self._staging.emptied)
+        findings.risks += services_not_enabled(observer, findings.document, scene)
         # a full acceptance run also says what it will leave unproven; after an update, that depends on its packages
         if self._preset.ends_with_record and not self._inventory.updating:
             findings.gaps = foreseen_gaps(observer, facts, self._asked, tests, findings.decisions, document)
