@@ -22,7 +22,6 @@ def full_link(site):
 """
 
 
-@pytest.mark.slow
 def test_a_restore_that_disturbs_corosync_is_the_last(tmp_path):
     (defect := tmp_path / "full_link.py").write_text(FULL_LINK)
     outcome = restored(guest("vm:101"), guest("vm:102", "pve2"), defects=[str(defect)], backup={"speed": "20 MiB"})
