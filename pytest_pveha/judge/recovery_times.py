@@ -378,7 +378,11 @@ def _delay_after_crash(test: TestFacts, test_guests: Collection[str]) -> float:
 
     The same may delay any crashed guest, and neither its clean restart nor its copy would show that.
     """
-    boots = [boot for sid, boot in _boots(test, {}) if sid in test_guests]
+    boots = []
+    for sid in test.scene.guests.keys() & test_guests:
+        for _, stay in stays_of(test, sid):
+            if _is_cold_start(test, sid, stay) and (responded := _first_response(test, sid, stay)):
+                boots.append(_between(stay.begin, responded))
     return max((boot.high for boot in boots if boot.low > SLOW_TEST_GUEST), default=0.0)
 
 
