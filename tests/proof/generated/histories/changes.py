@@ -563,5 +563,5 @@ def fencing_is_late(world, guest):
 
 @change(Sort.HIDDEN, "fencing")
 def recovered_guests_boot_slowly(world, guest):
-    with _answer(world, "boot_seconds", lambda seconds, other, process: seconds + 420 * process.recovered):
+    with _answer(world, "boot_seconds", lambda seconds, other, process: seconds + 620 * process.recovered):
         yield
