@@ -48,7 +48,7 @@ from pytest_pveha.scenario.site_nodes import SiteNodes
 from pytest_pveha.scenario.site_ring import SiteRing
 from pytest_pveha.scenario.target_needs import ha_guests
 from pytest_pveha.terms.counts import counted
-from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.finding import Finding, carrying, in_words
 from pytest_pveha.terms.left_out import MASTER_NOT_MOVED
 from pytest_pveha.terms.pytest_ids import without_target
 
@@ -289,6 +289,8 @@ def _choose(
         new_masters = leaders(role, node_names, master, replicated_by_node or {}, rooms, fit_of_node, turns)
     why_not_moved = None
     if new_masters:
+        if why := test.planned_refusal:  # the plan has announced no fault for this test, so no CRM may stop for it
+            raise carrying(PreflightRefused(in_words(why, len(why))), *why)
         why_not_moved = _make_master(site.nodes.only(*(site.nodes[name] for name in new_masters)), request)
         master = site.cluster.leading().master
 

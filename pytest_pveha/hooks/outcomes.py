@@ -278,6 +278,7 @@ class Outcomes:
         if "restore" in test.footprint.families:
             run.stage.require_backup(test.footprint.guest)
         planned = self._planned_decision(test)
+        test.planned_refusal = planned.refused
         if lacks_prerequisite(planned.refused):  # the fault would notice that only when it is armed
             _obey(planned)
 

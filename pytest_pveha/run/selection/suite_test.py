@@ -105,6 +105,8 @@ class SuiteTest:
         """Whether its author gave it neither of these marks."""
         self.pin = Pin()
         """The node that is fixed for the test beforehand, and whether it is emptied; the plan sets it."""
+        self.planned_refusal: Sequence[Finding] = ()
+        """Why the run's plan expects the test to be refused."""
         self.due_nodes: Set[str] = frozenset()
         """If there are any, only these nodes may play its role."""
         self.group: tuple[SuiteTest, ...] = ()
