@@ -110,7 +110,7 @@ def recovers_before_death(site: Site) -> None:
 
 
 @defect(
-    "the HA manager fences a lost node five and a half minutes late",
+    "the HA manager fences a lost node six and a half minutes late",
     "its master is overloaded, or waits for a cluster file system that is",
     caught_by="suites/quorum/test_partition.py::test_even_split_has_one_winner",
     verdict="rejected",
@@ -122,7 +122,7 @@ def fences_late(site: Site) -> None:
     missed: dict[str, float] = {}
 
     def fence(fenced: bool, node: Node) -> bool:
-        return fenced and site.now - missed.setdefault(node.name, site.now) >= 330
+        return fenced and site.now - missed.setdefault(node.name, site.now) >= 390
 
     site.replace("may_be_fenced", fence)
 
