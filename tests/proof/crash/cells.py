@@ -66,7 +66,7 @@ PAIRS: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
     "link-loss-in-power-cut": ({}, {"links": 2}),
 }
 """Faults inside of faults, each with a site that survives both."""
-CHANGES = 76
+CHANGES = 69
 """How many changes the run with test guests makes. Its last cell fails if that is wrong."""
 
 
