@@ -104,7 +104,8 @@ def spread(values: Sequence[float]) -> str:
 def demo() -> bool:
     """Wall time of ``pveha demo`` in an empty folder."""
     with whole_run.place() as here:
-        command, environment = [sys.executable, "-m", "pytest_pveha", "demo"], here.environment | COLD
+        command = [sys.executable, "-m", "pytest_pveha", "demo"]
+        environment = here.environment | COLD
         begin = time.monotonic()
         ended = subprocess.run(command, cwd=here.folder, env=environment, stdout=subprocess.DEVNULL, check=False)
         wall = time.monotonic() - begin
@@ -157,7 +158,8 @@ def truth(seeds: int) -> bool:
     good = True
     for seed in range(1, seeds + 1):
         with whole_run.place() as here:
-            inventory, watch = here.inventory(seed=seed, boot_seconds=40), oracle.watch(here.folder)
+            inventory = here.inventory(seed=seed, boot_seconds=40)
+            watch = oracle.watch(here.folder)
             outcome = whole_run.run(inventory, here, suites=SHORT)
             claims += measured(watch.command([str(inventory)], outcome.exit_code, outcome.output))
             healthy.append(read_folder(outcome.folder))
@@ -224,7 +226,8 @@ def record() -> bool:
             archive.extraction_filter = getattr(tarfile, "data_filter", None)
             archive.extractall(here.folder)
         (run,) = here.folder.glob("reports/office/2*")
-        entry, site = read_folder(run), here.folder / "many" / "office"
+        entry = read_folder(run)
+        site = here.folder / "many" / "office"
         for number in range(RECORDED):
             began = datetime.now(UTC) - timedelta(hours=12 * number)
             shutil.copytree(run, site / f"{began:%Y%m%dT%H%M%SZ}-{entry.past.run}", copy_function=os.link)
@@ -249,7 +252,8 @@ def verify() -> bool:
             archive.extraction_filter = getattr(tarfile, "data_filter", None)
             archive.extractall(here.folder)
         (run,) = here.folder.glob("reports/office/2*")
-        megabytes, site = (run / "journal.jsonl").stat().st_size / 1e6, here.folder / "many" / "office"
+        megabytes = (run / "journal.jsonl").stat().st_size / 1e6
+        site = here.folder / "many" / "office"
         with without_garbage_collection():  # once only, because a process checks the same journal's chain only once
             begin = time.process_time()
             entry = read_folder(run)
@@ -402,8 +406,10 @@ def budget() -> bool:
 
 def window() -> bool:
     """Compare the preset acceptance with one quick run for each node, without restores."""
-    quick, whole = presets.played("quick", 3, nodes=3, guests=30), presets.played("acceptance", 1, nodes=3, guests=30)
-    share, moved_more = whole.seconds / quick.seconds, whole.moves - quick.moves
+    quick = presets.played("quick", 3, nodes=3, guests=30)
+    whole = presets.played("acceptance", 1, nodes=3, guests=30)
+    share = whole.seconds / quick.seconds
+    moved_more = whole.moves - quick.moves
     say(
         f"window, 3 nodes and 30 guests: {whole.seconds / 60:.0f} simulated minutes, {share:.2f} of the "
         f"{quick.seconds / 60:.0f} of three quick runs (goal: at most 0.65); {whole.moves.total()} moves, and "
@@ -421,7 +427,8 @@ def window() -> bool:
 def transcript() -> bool:
     """CPU time and disk space that the list of changes adds to the quick run of the demo's site."""
     with whole_run.place() as here:
-        inventory, result = here.folder / "sim-demo.yml", here.folder / "cost.json"
+        inventory = here.folder / "sim-demo.yml"
+        result = here.folder / "cost.json"
         inventory.write_text((ROOT / "inventories" / inventory.name).read_text())
         words = whole_run.typed(inventory, here, "--pveha-preset=quick", "-p", "benchmarks.transcript_cost")
         done = run_pytest(words, env={**cold(here), "PVEHA_COST": str(result)}, cwd=ROOT, limit=1800)
@@ -442,7 +449,8 @@ def reading(nodes: int, guests: int, goal: float | None, *only: str) -> bool:
     The time is the simulated time from the first request to the last answer, plus all CPU time of our own process. On a
     real site the two overlap in part. Logins, BMCs and the nodes' own work for a command take no time here.
     """
-    good, most = True, large_sites.allowed(nodes, guests)
+    good = True
+    most = large_sites.allowed(nodes, guests)
     for command in only or ("check", "readiness", "assess"):
         with whole_run.place() as here:
             cost = large_sites.cost(command, large_sites.inventory(here, nodes, guests), here, latency=0.04, cold=True)
@@ -482,7 +490,8 @@ def played(nodes: int, guests: int, commit: str | None = None) -> large.RunCost:
 
 def against_release(nodes: int, guests: int, goal: float) -> bool:
     """Simulated time of an acceptance, against the last release."""
-    before, now = played(nodes, guests, LAST_RELEASE), played(nodes, guests)
+    before = played(nodes, guests, LAST_RELEASE)
+    now = played(nodes, guests)
     share = now.hours / before.hours
     say(f"hours, {nodes} nodes and {guests} guests: {share:.2f} of the time at {LAST_RELEASE} (goal: at most {goal})")
     return now.has_passed and share <= goal
@@ -491,8 +500,10 @@ def against_release(nodes: int, guests: int, goal: float) -> bool:
 def growth(guests: int) -> bool:
     """How journal and CPU time of an acceptance on three nodes grow with three times the guests."""
     for commit in (LAST_RELEASE, None):
-        few, many = played(3, guests, commit), played(3, 3 * guests, commit)
-        journal, cpu = many.journal_megabytes / few.journal_megabytes, many.cpu / few.cpu
+        few = played(3, guests, commit)
+        many = played(3, 3 * guests, commit)
+        journal = many.journal_megabytes / few.journal_megabytes
+        cpu = many.cpu / few.cpu
         say(
             f"growth, {commit or 'today'}, from {guests} to {3 * guests} guests: {journal:.1f} times the journal and "
             f"{cpu:.1f} times the CPU time ({'no goal' if commit else 'goal: at most 3 times'})"
@@ -517,10 +528,12 @@ def acceptance(guests: int) -> bool:
 
 def incident() -> bool:
     """``pveha incident`` on a million lines: a real night of nine outages, again and again."""
-    good, nights = True, 1 + 1_000_000 // len(incident_kit.night())
+    good = True
+    nights = 1 + 1_000_000 // len(incident_kit.night())
     for form in ("json", "short"):
         with whole_run.place() as here:
-            journal, result = here.folder / "journal.txt", here.folder / "result.json"
+            journal = here.folder / "journal.txt"
+            result = here.folder / "result.json"
             with journal.open("w") as file:
                 file.writelines(incident_kit.exported(incident_kit.repeated(nights), form, unused_fields=24))
             words = [sys.executable, "-m", "pytest_pveha", "incident", str(journal), "--json"]
@@ -552,7 +565,8 @@ def clock() -> bool:
     for how, found in runs.items():
         _clocked(how, found)
     few, many, _ = runs.values()
-    late, wide = many.tools["ours"].late, max(few.widths.values())
+    late = many.tools["ours"].late
+    wide = max(few.widths.values())
     say(f"durations within {wide:.3f} s (goal: 0.25); 500 targets late by less than {1000 * late:.1f} ms (goal: 50)")
     if not first:
         say("clock: we may not run before all others here (CAP_SYS_NICE): these two goals hold on an idle machine only")

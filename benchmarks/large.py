@@ -71,7 +71,8 @@ def of_plan(nodes: int, guests: int) -> PlanCost:
         )
         done = subprocess.run(words, cwd=here.folder, env=environment, capture_output=True, text=True, check=False)
         assert plan.is_file(), done.stdout + done.stderr
-        counted, tests = json.loads(counts.read_text()), json.loads(plan.read_text())["tests"]
+        counted = json.loads(counts.read_text())
+        tests = json.loads(plan.read_text())["tests"]
     requests = counted["API requests"] + counted["SSH commands"]
     return PlanCost(done.returncode, len(tests), requests, counted["cpu"], counted["cpu for the clock"])
 
@@ -89,7 +90,8 @@ def of_run(nodes: int, guests: int) -> RunCost:
         if not is_complete:
             print(ended.output)
         journal = site.latest / "journal.jsonl"
-        hours, size = _hours(journal), journal.stat().st_size / 1e6
+        hours = _hours(journal)
+        size = journal.stat().st_size / 1e6
         verify_seconds = seconds_to_verify(records[0])
     return RunCost(ended.returncode, is_complete, hours, cpu, megabytes, size, verify_seconds)
 
@@ -109,7 +111,8 @@ def of_released_run(commit: str, nodes: int, guests: int) -> RunCost:
 
 def _hours(journal: Path) -> float:
     with journal.open("rb") as lines:
-        first, last = json.loads(next(lines)), json.loads(deque(lines, maxlen=1)[0])
+        first = json.loads(next(lines))
+        last = json.loads(deque(lines, maxlen=1)[0])
     return float(last["mono"] - first["mono"]) / SECOND / 3600
 
 

@@ -54,7 +54,8 @@ def _by_site(rows: Sequence[Row]) -> Iterable[tuple[str, dict[str, tuple[str, bo
     for site in dict.fromkeys(row["site"] for row in rows):
         worst: dict[str, tuple[str, bool]] = {}
         for row in (row for row in rows if row["site"] == site):
-            test, verdict = row["test"].partition("::test_")[2].partition("[")[0], row["verdict"].partition(" (")[0]
+            test = row["test"].partition("::test_")[2].partition("[")[0]
+            verdict = row["verdict"].partition(" (")[0]
             if row["test"] != "gate" and VERDICTS.index(verdict) >= VERDICTS.index(worst.get(test, VERDICTS)[0]):
                 worst[test] = verdict, row["allowed"]
         yield site, dict(sorted(worst.items()))

@@ -160,10 +160,12 @@ def _options() -> Iterator[Row]:
     parser = pytest.Parser(_ispytest=True)
     plugin.pytest_addoption(parser)
     for option in parser.getgroup("pveha").options:
-        name, about = option.names()[0], option.attrs()
+        name = option.names()[0]
+        about = option.attrs()
         if name.startswith(PASSED_ON):
             continue
-        value, meaning = about.get("metavar") or "", about["help"]
+        value = about.get("metavar") or ""
+        meaning = about["help"]
         if choices := about.get("choices"):
             value = name.removeprefix("--pveha-").upper()
             meaning, named = re.subn(rf"(?<![\w-])({'|'.join(choices)})(?![\w-])", r"`\1`", meaning)

@@ -54,7 +54,8 @@ def is_named(module: str) -> bool:
 
 def _import_all() -> tuple[dict[str, str], list[str]]:
     """Import all extensions. Return top-level module → package for those that load, and a message for each other."""
-    packages, trouble = dict[str, str](), list[str]()
+    packages = dict[str, str]()
+    trouble = list[str]()
     for entry in sorted(entry_points(group=GROUP), key=lambda entry: entry.name):
         package = f"{entry.dist.name} {entry.dist.version}" if entry.dist else entry.name
         try:

@@ -81,7 +81,9 @@ class Pass:
         if _thread.latest is not self:
             forget()
             self.answers = {}
-        outer, _thread.open, _thread.latest = _thread.open, self, self
+        outer = _thread.open
+        _thread.open = self
+        _thread.latest = self
         try:
             yield
         finally:
@@ -114,7 +116,8 @@ def forget() -> None:
 def no_pass() -> Iterator[None]:
     """While open, every read goes to the site. What the pass had read before is forgotten."""
     forget()
-    outer, _thread.open = _thread.open, None
+    outer = _thread.open
+    _thread.open = None
     try:
         yield
     finally:
@@ -126,7 +129,9 @@ def no_pass() -> Iterator[None]:
 @contextmanager
 def awaiting_answers() -> Iterator[None]:
     """While open, reads bypass this thread's pass, and a sleep doesn't clear it. Use it only to wait for replies."""
-    saved, _thread.open, _thread.latest = (_thread.open, _thread.latest), None, None
+    saved = (_thread.open, _thread.latest)
+    _thread.open = None
+    _thread.latest = None
     try:
         yield
     finally:
@@ -142,7 +147,8 @@ def once_per_pass[T](question: Hashable, ask: Callable[[], T]) -> T:
     if (current := _thread.open) is None:
         return ask()
     # ``forget`` replaces this dict, so an answer is dropped if the pass forgets during ``ask``
-    answers, now = current.answers, current.clock.now()
+    answers = current.answers
+    now = current.clock.now()
     answer = answers.get(question)
     if answer is None or now.mono - answer.asked.mono > KEPT:
         try:
@@ -194,7 +200,8 @@ def in_parallel[K: Hashable, T](things: Iterable[K], ask: Callable[[K], T], *, a
     ``ask`` only reads, and notes nothing in the observer. After an error no further question begins, and the error
     of the first thing that failed is raised.
     """
-    ordered, current = list(things), _thread.open
+    ordered = list(things)
+    current = _thread.open
     if current is None or len(ordered) < 2:
         return {thing: ask(thing) for thing in ordered}
     waiting = ordered[::-1]

@@ -129,7 +129,9 @@ def _follow(
     assert process.stdin is not None
     assert process.stdout is not None
     assert process.stderr is not None
-    output, errors, pipes = bytearray(), bytearray(), select.poll()
+    output = bytearray()
+    errors = bytearray()
+    pipes = select.poll()
     open_outputs = {process.stdout.fileno(): output, process.stderr.fileno(): errors}
     for descriptor in open_outputs:
         pipes.register(descriptor, select.POLLIN)

@@ -34,7 +34,8 @@ def completeness(status: Status) -> Completeness:
 
 def attestation(status: Status) -> str:
     """Return the sentences above the signatures. They refer to page one, and add only what that doesn't say."""
-    cluster, versions = _cluster_of(status.evidence), _versions(status)
+    cluster = _cluster_of(status.evidence)
+    versions = _versions(status)
     if status.having(State.FAILED):
         return f"I attest that {cluster} is not accepted. {versions}"
     if status.is_complete:
@@ -45,7 +46,8 @@ def attestation(status: Status) -> str:
 
 def _of_standby(status: Status) -> str:
     """Return the sentences above the signatures of a standby's record."""
-    standby, cluster = status.evidence.inventory.model.standby, _cluster_of(status.evidence)
+    standby = status.evidence.inventory.model.standby
+    cluster = _cluster_of(status.evidence)
     assert standby is not None
     if status.having(State.FAILED):
         return f"I attest that {cluster} is not accepted as the standby for {standby.first_site}."

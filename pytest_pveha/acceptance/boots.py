@@ -35,7 +35,8 @@ def lacked_alone(site: Evidence, sid: str) -> Sequence[str]:
 
 def has_boot(site: Evidence, sid: str) -> bool:
     """Return whether the guest's boot is timed, and nothing asks for timing it again."""
-    timed, answer = timed_in(site, sid), site.answers.get(sid)
+    timed = timed_in(site, sid)
+    answer = site.answers.get(sid)
     if timed is None or answer is None or site.is_another_guest(sid, timed):
         return False
     if site.now >= timed.began + site.interval * _RECENT:
@@ -47,7 +48,8 @@ def has_boot(site: Evidence, sid: str) -> bool:
 
 def had_boot(site: Evidence, sid: str, run: SourceRun) -> bool:
     """Return whether an earlier boot may have spared the VM its restart in that run, which then didn't time it."""
-    timed, forecast = timed_in(site, sid), run.forecasts.get(sid)
+    timed = timed_in(site, sid)
+    forecast = run.forecasts.get(sid)
     if sid not in site.inventory.may_restart or timed is None or forecast is None:
         return False
     if timed.folder >= run.folder or run.began >= timed.began + site.interval * EARLY:

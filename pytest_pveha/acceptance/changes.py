@@ -36,7 +36,8 @@ def differences(then: SiteState, now: SiteState) -> list[str]:
     if not then.settings or not now.settings:
         return descriptions
     for name in sorted({*then.settings, *now.settings}):
-        old, new = then.settings.get(name), now.settings.get(name)
+        old = then.settings.get(name)
+        new = now.settings.get(name)
         if not name.startswith((RESOURCE, RULE, GROUP)) or same_setting(name, old, new):
             continue
         if old is None:
@@ -98,7 +99,8 @@ class Versions:
 
     def updated_by(self, newer: Versions, nodes: Collection[str]) -> Versions:
         """Return a copy with the newer versions of these nodes, as far as those are known."""
-        pve, software = _known(newer.pve, nodes), _known(newer.software, nodes)
+        pve = _known(newer.pve, nodes)
+        software = _known(newer.software, nodes)
         return Versions({**self.pve, **pve}, {**self.software, **software})
 
     def of_node(self, node: str) -> NodeVersions:
@@ -119,11 +121,13 @@ class Versions:
         """Return the updates that make any of these proofs stale, in words. Unread versions aren't compared."""
         present = Versions(_known(self.pve, earlier.pve), _known(self.software, earlier.software)).by_part()
         relevant = {part: version for part, version in present.items() if proofs & _reopened_by(part)}
-        then, now = {}, {}
+        then = {}
+        now = {}
         for part, old in earlier.by_part().items():
             new = relevant.get(part, old)  # any other part counts as unchanged
             if "unknown" not in old and "unknown" not in new:
-                then[part], now[part] = old, new
+                then[part] = old
+                now[part] = new
         return updates(then, now)
 
 

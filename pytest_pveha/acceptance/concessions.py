@@ -58,7 +58,8 @@ def relaxed(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[Relaxed
             if change.relaxes:
                 rows.append(Relaxed(change.name, change.old, change.new, _UNITS.get(change.key, "s"), **stamp(run)))
     # a claim with the same two limits would repeat one of these rows
-    old_values, new_values = {row.old for row in rows}, {row.new for row in rows}
+    old_values = {row.old for row in rows}
+    new_values = {row.new for row in rows}
     of_claims = [row for row in _relaxed_claims(runs) if row.old not in old_values or row.new not in new_values]
     return rows + of_claims
 
@@ -107,7 +108,8 @@ def _may_miss(result: Result, change: ObjectiveChange) -> bool:
 
 def other_drills(result: Result, objectives: Mapping[str, Any]) -> list[str]:
     """Return the guests of a standby's drill that would be restored or checked in another way now."""
-    then, now = mapping(result.run.objectives.get("drills")), mapping(objectives.get("drills"))
+    then = mapping(result.run.objectives.get("drills"))
+    now = mapping(objectives.get("drills"))
     taken_over = then.keys() & now.keys() & {claim.subject for claim in result.claims}
     return [sid for sid in taken_over if then[sid] != now[sid]]
 
@@ -117,7 +119,8 @@ def _of_test_guests(result: Result, before: Mapping[str, Any], after: Mapping[st
 
     Test guests take the strictest tier, which may be another one now.
     """
-    guests, scenario = result.run.test_guests, without_target(result.id).rpartition("::test_")[2]
+    guests = result.run.test_guests
+    scenario = without_target(result.id).rpartition("::test_")[2]
     if not guests:
         return []
     changes = []
@@ -182,7 +185,8 @@ def _changes(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[Ob
 
 def _changes_of_tier(tier: str, before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[ObjectiveChange]:
     """Yield how the tier's limits differ, and then its limits in single scenarios."""
-    old, new = before["tiers"][tier], after["tiers"][tier]
+    old = before["tiers"][tier]
+    new = after["tiers"][tier]
     members = frozenset(guest for guest, its_tier in mapping(after.get("guests")).items() if its_tier == tier)
     for key, old_limit, new_limit in _differing(old, new):
         yield ObjectiveChange(f"objectives.tiers.{tier}.{key}", key, old_limit, new_limit, members)
@@ -200,7 +204,9 @@ def _changes_of_tier(tier: str, before: Mapping[str, Any], after: Mapping[str, A
 
 def _changes_of_guests(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[ObjectiveChange]:
     """Yield the limits that differ because a guest is in another tier, or in none."""
-    old_tiers, new_tiers, tier_of = mapping(before.get("tiers")), mapping(after.get("tiers")), mapping(after["guests"])
+    old_tiers = mapping(before.get("tiers"))
+    new_tiers = mapping(after.get("tiers"))
+    tier_of = mapping(after["guests"])
     for guest, old_tier in before["guests"].items():
         if "in_use" in after and guest not in after["in_use"]:  # it was retired or switched off
             continue
@@ -248,7 +254,8 @@ def _claims_with_limits(run: SourceRun) -> dict[_ClaimKey, Claim]:
 
     The run's own moves are left out, because their limit depends on whether the run chose to restart the guest.
     """
-    claims, tests = {}, [result for result in run.results if not result.is_step]
+    claims = {}
+    tests = [result for result in run.results if not result.is_step]
     for result in sorted(tests, key=lambda result: not result.is_accepted):
         for claim in result.claims:
             if claim.objective is not None and claim.low is not None:

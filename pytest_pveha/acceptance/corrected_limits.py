@@ -50,7 +50,8 @@ def with_present_limits(run: SourceRun, objectives: Json) -> SourceRun:
     has_limits = run.objectives.keys() >= {"tiers", "scenarios", "guests"}
     if run.opened.rules != RULES or not has_limits or run.objectives == objectives:
         return run
-    limits, rtos = _met_limits(run, objectives), _raised_rtos(run, objectives)
+    limits = _met_limits(run, objectives)
+    rtos = _raised_rtos(run, objectives)
     late = [forecast for forecast in run.forecasts.values() if forecast.in_time in (InTime.NO, InTime.MAYBE)]
     now_in_time = [forecast for forecast in late if forecast.latest <= rtos.get(forecast.sid, 0)]
     if not limits and not now_in_time:  # no missed claim and no late forecast would meet its present limit

@@ -61,7 +61,8 @@ _WRITTEN_BY_PEOPLE: Final = ("ticket", "tickets", "granted_by", "operator", "app
 _MOST_CHANGES: Final = 8
 _IN_A_ROW: Final = 12
 """The most guests without HA that share a row, which must fit on a page."""
-_OWN_ROWS, _SUBJECTS_IN_A_ROW = 3, 100
+_OWN_ROWS = 3
+_SUBJECTS_IN_A_ROW = 100
 """In the PDF, more warnings of one code than the first number share rows, each with up to so many subjects."""
 
 
@@ -158,7 +159,8 @@ def _all_steps(steps: Sequence[NextStep]) -> RecordTable:
 
 def _basis(record: Record) -> RecordTable:
     """Return what was measured for the time that page one promises."""
-    answer, rows = record.answer, []
+    answer = record.answer
+    rows = []
     if answer is not None and answer.within is not None:
         rows = [[durations.length(answer.within), answer.basis]]
     return RecordTable("How the promised time is calculated", FACTS, rows, background=True, whole=True)
@@ -173,7 +175,8 @@ def _since_the_last(record: Record) -> RecordTable:
     """Return which record this one continues, what has changed, and what was proven since."""
     rows = []
     if earlier := record.continues:
-        changes, further = list(earlier.changes[:_MOST_CHANGES]), earlier.changes[_MOST_CHANGES:]
+        changes = list(earlier.changes[:_MOST_CHANGES])
+        further = earlier.changes[_MOST_CHANGES:]
         if further:
             changes.append(f"and {len(further)} more, which {RECORD} lists")
         rows = [
@@ -229,7 +232,8 @@ def _about(record: Record) -> RecordTable:
 
 def _how_to_check(record: Record) -> RecordTable:
     """Return the key's fingerprint, and the commands with which a third party checks the record."""
-    key, by_hand = "None. Checksums show damage, but not who wrote the record, so nobody can verify it.", []
+    key = "None. Checksums show damage, but not who wrote the record, so nobody can verify it."
+    by_hand = []
     with_our_tool = []
     if record.key:
         key = f"{record.key}\nA forger would print another one here, so ask the signer for the FINGERPRINT below."
@@ -400,7 +404,9 @@ def _classic(record: Record, row: ClassicRow) -> list[str]:
 
     For a guest that waited for its node's reboot, the figure is its whole downtime (``felt``).
     """
-    claim, objective, measured = row.claim, "", ""
+    claim = row.claim
+    objective = ""
+    measured = ""
     if claim:
         objective = claim.objective_text
         about = results.measure_name(claim.measure) + ("" if claim.subject == "cluster" else f" of {claim.subject}")

@@ -49,7 +49,8 @@ def carried_over(site: Evidence, earlier: EarlierRecord, requirements: Sequence[
         if requirement is None or site.today > old.last_day:
             continue
         sid = old.id.removeprefix(PREFIX)
-        then, now = old.identity or _last_identity(earlier_runs, sid), _present_identity(site, sid)
+        then = old.identity or _last_identity(earlier_runs, sid)
+        now = _present_identity(site, sid)
         is_same_guest = then == now if then and now else old.name == requirement.name
         if old.kind not in (Kind.GUEST, Kind.RESTORE) or is_same_guest:
             yield replace(old, name=requirement.name, identity=then or now)

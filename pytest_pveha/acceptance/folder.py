@@ -104,15 +104,18 @@ def write_record(
         EvidenceError: the site has no intact run.
         UsageError: the record can't be signed or written, or an accepted or withdrawn name is unknown.
     """
-    files, site = ResultFiles(inventory, reports, signing_key, ""), reports / inventory.name
+    files = ResultFiles(inventory, reports, signing_key, "")
+    site = reports / inventory.name
     try:
-        key, signer = files.fingerprint(), files.signer()
+        key = files.fingerprint()
+        signer = files.signer()
     except (EvidenceError, OSError) as error:
         raise UsageError(f"no record was written, because it can't be signed: {error}") from None
     try:
         now = LiveClock().utc()
         archive, present = read_archive(reports, inventory, present, tell, every_run=True)
-        writer, earlier = Writer.here(key, signer, renderer()), newest_record(reports, inventory)
+        writer = Writer.here(key, signer, renderer())
+        earlier = newest_record(reports, inventory)
         unusable = [] if earlier else record_folders(site)[-1:]
         inputs = RecordInputs.of(
             inventory, archive, present, now, writer, accepted=accepted, withdrawn=withdrawn, earlier=earlier
@@ -121,7 +124,8 @@ def write_record(
         inputs = replace(inputs, advice=next_steps(reports, status, signing_key, present.repairs))
         record = inputs.record(status)
         if only_if_changed and earlier and says_the_same(site / RECORDS / earlier.folder / RECORD, dumped(record)):
-            page, lines = document(record, grouped=True), list_site(reports, inventory, status)
+            page = document(record, grouped=True)
+            lines = list_site(reports, inventory, status)
             return WrittenRecord(site / RECORDS / earlier.folder, status, page, lines, is_new=False)
         with _written(site, {INPUTS: inputs.dump(), **rendered(site, record)}, name or record_name(now)) as folder:
             lines = files.seal_folder(folder)

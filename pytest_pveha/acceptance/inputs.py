@@ -140,7 +140,8 @@ class RecordInputs:
     @classmethod
     def from_json(cls, data: Mapping[str, Any], inventory_path: Path) -> RecordInputs:
         """Return what ``dump`` wrote. Raises ValueError, LookupError, TypeError or AttributeError for anything else."""
-        inventory, look = data["inventory"], data["look"]
+        inventory = data["inventory"]
+        look = data["look"]
         inputs = cls(
             at=datetime.fromisoformat(data["at"]),
             accepted=data["accepted"],
@@ -176,7 +177,8 @@ class RecordInputs:
 
     def record(self, status: Status) -> Record:
         """Return the record of that status."""
-        record, writer = combine(status), self.writer
+        record = combine(status)
+        writer = self.writer
         return replace(
             record,
             completeness=replace(record.completeness, steps=self.advice),

@@ -110,7 +110,8 @@ class _AdvisedRun:
 def steps(status: Status, commands: NextCommands, seen: Sequence[Repair] = ()) -> Iterator[NextStep]:
     """Yield what is left to do: repairs, runs, and at last the signer's decision. ``seen`` is as in ``repairs``."""
     status = with_proving_runs(status)
-    site, due = status.evidence, status.due
+    site = status.evidence
+    due = status.due
     # no run can prove a node on which inventory and cluster disagree
     if any(needed.kind is Kind.NODE and needed.proving_run is None for needed in due):
         yield NextStep("The inventory doesn't have the cluster's nodes. Bring it up to date:", (commands.init(),))
@@ -359,7 +360,8 @@ def _run(
     preset, which on a standby only restores.
     """
     model = site.inventory.model
-    text, options = _instruction(requirements, times), _options(proving_run)
+    text = _instruction(requirements, times)
+    options = _options(proving_run)
     if model.standby is not None:
         return _AdvisedRun(text, options, purposes.QUICK, list(model.standby.guests), ["restore"], proving_run)
     if not never_crashes(proving_run.production or model.production):
@@ -411,7 +413,8 @@ def _families_of_preset(site: Evidence, proving_run: ProvingRun) -> list[str]:
 
 def _restores(site: Evidence, by_guest: Mapping[str, Sequence[AdvisedRequirement]]) -> _AdvisedRun:
     """Return one command that restores these guests. For many, it selects every guest's restore."""
-    selection, requirements = "test_restored_beside", list(chain(*by_guest.values()))
+    selection = "test_restored_beside"
+    requirements = list(chain(*by_guest.values()))
     if len(by_guest) <= _MOST_NAMED:
         selection += f" and ({' or '.join(f'[{sid}]' for sid in by_guest)})"
     text = f"Restore {counted(len(by_guest), 'guest')} to prove {_names(requirements)}. No guest goes down"
@@ -427,7 +430,8 @@ def _restores(site: Evidence, by_guest: Mapping[str, Sequence[AdvisedRequirement
 def _with_consent(site: Evidence, run: _AdvisedRun, commands: NextCommands) -> NextStep:
     """Return the run as a step, with what its consent needs first: a grant, a signed plan, or its window."""
     options = [*run.options, "--if-due"] if run.only_due else run.options
-    command, consent = commands.run(*options), site.inventory.model.consent
+    command = commands.run(*options)
+    consent = site.inventory.model.consent
     if lack := _lack_of_consent(site, run):
         text = f"{run.text}. {lack}, so first get the consent that the first command prints:"
         return NextStep(text, (commands.plan(*run.options, "--consent", only_due=run.only_due), command))
@@ -443,7 +447,8 @@ def _with_consent(site: Evidence, run: _AdvisedRun, commands: NextCommands) -> N
 
 def _lack_of_consent(site: Evidence, run: _AdvisedRun) -> str:
     """Return why the inventory's consent wouldn't grant the run, even in its next window; empty if it would."""
-    inventory, consent = site.inventory, site.inventory.model.consent
+    inventory = site.inventory
+    consent = site.inventory.model.consent
     if consent is None:
         return "" if inventory.simulated else "The inventory has no consent"
     opens, closes = consent.opening(site.now)
@@ -456,7 +461,8 @@ def _lack_of_consent(site: Evidence, run: _AdvisedRun) -> str:
 
 def _is_granted(site: Evidence, consent: Consent, run: _AdvisedRun, at: datetime) -> bool:
     """Return whether the consent allows the run at that time: its purpose, production mode, targets and faults."""
-    inventory, nodes = site.inventory, sorted(site.members)
+    inventory = site.inventory
+    nodes = sorted(site.members)
     if consent_refusal(inventory, now=at, cluster_name=None, node_names=nodes, fault=None, target=None):
         return False
     if purpose_refusal(inventory, run.purpose, run.proving_run.scope or None):

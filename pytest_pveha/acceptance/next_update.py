@@ -60,7 +60,8 @@ def _with_its_hardware(site: Evidence, node: str, others: list[str]) -> frozense
 
 def _master_turns(status: AdvisedStatus) -> list[str]:
     """Return the nodes, first the one whose loss as CRM master is oldest. Those without power control come last."""
-    site, turns = status.evidence, node_turns(status)
+    site = status.evidence
+    turns = node_turns(status)
     lost_as_master: dict[str, str] = {}
     for run in site.runs:
         for result in run.results:

@@ -27,7 +27,8 @@ def node_turns(status: AdvisedStatus) -> dict[str, int]:
 
     A node whose test wasn't accepted keeps its turn. One that couldn't be emptied has had it.
     """
-    site, turns = status.evidence, {}
+    site = status.evidence
+    turns = {}
     needed_nodes = _needed_by_others(status)
     runs_and_killed = [*site.runs, *(gap.killed for gap in site.gaps if gap.killed)]
     for node in status.of(Kind.NODE):
@@ -60,8 +61,11 @@ def nodes_to_lose(status: AdvisedStatus, due: Collection[str], tried: Collection
     Args:
         tried: the nodes that the run's test guests can try in place of a loss.
     """
-    site, turns, needed = status.evidence, node_turns(status), _needed_by_others(status)
-    lost, waiting = [], []
+    site = status.evidence
+    turns = node_turns(status)
+    needed = _needed_by_others(status)
+    lost = []
+    waiting = []
     for node in sorted(due, key=lambda node: (turns[node], node)):
         software = shared_software(site, node)
         if software is None or site.expires_soon(software.own_run) or node in needed or node not in tried:

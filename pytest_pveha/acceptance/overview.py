@@ -78,7 +78,8 @@ def _list(reports: Path, row_at: Callable[[datetime], SiteStatus]) -> list[str]:
 def site_row(status: Status) -> SiteStatus:
     """Return the site's row: its newest run, the last runs with faults, and what is proven and due."""
     site = status.evidence
-    declared, runs = DeclaredSite.by(site.inventory), site.runs
+    declared = DeclaredSite.by(site.inventory)
+    runs = site.runs
     if not runs:
         return SiteStatus(declared, uncounted=len(site.gaps))
     tested = [run for run in runs if run.entry.targets and not run.watched][-MOST_RUNS:]
@@ -134,7 +135,8 @@ def _end_of(day: date) -> datetime:
 
 def _in_short(run: SourceRun, *, with_page_one: bool = False) -> RunSummary:
     """Return a run's verdict and key figures. ``with_page_one`` adds its report's first sentence and scope."""
-    stored, verdict = StoredRun.read(run.stored, environment_of(run.path, ())), run.entry.past.verdict
+    stored = StoredRun.read(run.stored, environment_of(run.path, ()))
+    verdict = run.entry.past.verdict
     compared = since(stored.environment.comparison, verdict)
     worse = f"{compared.sentence}. {compared.changes}." if compared and compared.state == "worse" else ""
     short = RunSummary(run.id, run.folder, run.began.isoformat(), verdict, figures(stored.verdict), worse)

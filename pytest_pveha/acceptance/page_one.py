@@ -25,7 +25,8 @@ from pytest_pveha.terms.verdicts import QUALIFIERS, Outcome, is_test
 def page_one(record: Record) -> summary.Summary:
     """Return the summary of a record whose texts are printable."""
     names = GuestNames({**come_back.names(record.forecasts), **record.guests}, record.test_guest_ids)
-    progress, is_accepted = record.completeness, record.outcome is Outcome.ACCEPTED
+    progress = record.completeness
+    is_accepted = record.outcome is Outcome.ACCEPTED
     reasons = [] if is_accepted else causes(map(_as_test, record.results), names)
     applicable = [row for row in record.classic if row.verdict is not Outcome.NOT_APPLICABLE]
     left_out = [row for row in record.classic if row not in applicable and row.id not in record.undescribed]
@@ -55,7 +56,8 @@ def _is_of_checks(reason: VerdictReason) -> bool:
 
 def _facts(record: Record) -> dict[str, str]:
     """Return label → value for the line under page one's title: cluster, days of testing, consents and signature."""
-    first, last = day(record.runs[0].at or ""), day(record.runs[-1].at or "")
+    first = day(record.runs[0].at or "")
+    last = day(record.runs[-1].at or "")
     grantors = list(dict.fromkeys(map(grantor, reversed(record.consents))))
     return {
         "Cluster": record.cluster,

@@ -30,15 +30,21 @@ MOST_PAGES: Final = 4
 _MARGIN: Final = 38
 _WIDTH: Final = A4[0] - 2 * _MARGIN
 _HEIGHT: Final = A4[1] - 2 * _MARGIN
-_INK, _SOFT, _LINE, _OPEN = "#1c2128", "#57606a", "#c5ccd3", "#7a5600"
+_INK = "#1c2128"
+_SOFT = "#57606a"
+_LINE = "#c5ccd3"
+_OPEN = "#7a5600"
 _COLOURS: Final = {"accepted": "#17704a", "rejected": "#b3261e", "other": _SOFT}
 _RULED: Final = ("LINEBELOW", (0, 0), (-1, -1), 0.4, _LINE)
 _SHORT: Final = 6
 """A table with so few rows, such as that of the classic tests, isn't treated as background."""
-_FONT, _BOLD = "Vera", "VeraBd"
+_FONT = "Vera"
+_BOLD = "VeraBd"
 _SYSTEM_FONT: Final = "DejaVuSans.ttf"
-_BODY, _NOTE = 9.0, 8.0
-_SIZE, _PADDING = 7.0, 2
+_BODY = 9.0
+_NOTE = 8.0
+_SIZE = 7.0
+_PADDING = 2
 _TABLE_FRAME: Final = 53
 """The height of a table's title, head and last line."""
 
@@ -204,11 +210,13 @@ class _Failover(platypus.Flowable):  # type: ignore[misc]
     def __init__(self, shapes: picture.Picture) -> None:
         super().__init__()
         self._shapes = shapes
-        self.width, self.height = _WIDTH, shapes.height * self._SCALE
+        self.width = _WIDTH
+        self.height = shapes.height * self._SCALE
 
     def draw(self) -> None:
         """Draw the picture's shapes. Its y runs downwards, and that of the canvas upwards."""
-        canvas, top = self.canv, self._shapes.height
+        canvas = self.canv
+        top = self._shapes.height
         canvas.scale(self._SCALE, self._SCALE)
         for rule in self._shapes.rules:
             self._paint(rule.look, dashed=True)

@@ -67,7 +67,8 @@ AdvisedStatus = StatusOf[AdvisedRequirement]
 
 def with_proving_runs(status: Status) -> AdvisedStatus:
     """Return the same status, with the run for each requirement."""
-    runs, requirements = _Runs(status), []
+    runs = _Runs(status)
+    requirements = []
     for requirement in status.requirements:
         values = {field.name: getattr(requirement, field.name) for field in fields(Requirement)}
         if _is_ready_for_a_run(requirement):
@@ -207,7 +208,8 @@ class _Runs:
     def _of_guest(self, requirement: Requirement) -> ProvingRun | None:
         if self.site.inventory.model.standby is not None:
             return QUICK_RUN  # it has the drill
-        guest, gap = self._guests[requirement.id], requirement.gap
+        guest = self._guests[requirement.id]
+        gap = requirement.gap
         if gap is None and requirement.since is guest.renewable_copy:
             return ProvingRun(restore=guest.sid)
         if gap is None:
@@ -259,7 +261,8 @@ class _Runs:
 
     def _timing(self, guest: Guest) -> ProvingRun | None:
         """Return the run that would time the guest's boot; None if there is none. A copy may spare its node a loss."""
-        timing, home = BootTiming(guest, self.status.testable_nodes), guest.present.node
+        timing = BootTiming(guest, self.status.testable_nodes)
+        home = guest.present.node
         spares_a_loss = guest.is_container and home in self._nodes and self._needs_no_loss(home)
         if timing.is_by_restore or (spares_a_loss and timing.can_try_a_copy):
             return ProvingRun(restore=guest.sid)
@@ -297,7 +300,9 @@ def _after_obstacle(gap: ProofGap, node: str = "") -> ProvingRun:
 
 def repetition(site: Evidence, result: Result) -> ProvingRun:
     """Return the run whose result would replace this one. It must hit the same node, and measure the same guests."""
-    target, model, run = target_of(result.id), site.inventory.model, result.run
+    target = target_of(result.id)
+    model = site.inventory.model
+    run = result.run
     if result.id == BACKUP_TRIAL and model.backup and model.backup.restore and (sids := restorable(site)):
         return ProvingRun(restore=sids[0])  # that run makes the trials too, and takes no node down
     if "::" not in result.id:  # a step or a check of the whole run, such as return[pve1]
@@ -316,7 +321,8 @@ def _repetition_of_fault(site: Evidence, result: Result) -> ProvingRun:
 
     A test's target is a node, a guest, or a role such as ``other-1``, the first node that isn't CRM master.
     """
-    target, run = target_of(result.id), result.run
+    target = target_of(result.id)
+    run = result.run
     same_fault = ProvingRun(node=_node_to_repeat(site, result), production=_production_to_repeat(site, result))
     is_in_preset = run.is_preset or any(test.is_in_preset(result.id) for test in classic.CLASSICS)
     if is_in_preset and target in ("", "other-1"):  # the quick preset has only these targets

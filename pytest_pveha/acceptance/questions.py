@@ -25,7 +25,8 @@ _QUESTIONS: Final = (
 
 def questions(site: Evidence) -> list[Question]:
     """Return the answered questions. Those about fencing need a BMC, and don't apply to a standby."""
-    model, answers = site.inventory.model, []
+    model = site.inventory.model
+    answers = []
     has_bmcs = any(node.bmc for node in controls(model).values())
     for key, name, test in _QUESTIONS:
         if key == "runbook" or (has_bmcs and model.standby is None):

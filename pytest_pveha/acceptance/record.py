@@ -32,7 +32,10 @@ from pytest_pveha.terms.words import clean
 def combine(status: Status) -> Record:
     """Return the record of a site that has a run. It lacks what ``RecordInputs.record`` adds."""
     site = status.evidence
-    inventory, model, runs, tests = site.inventory, site.inventory.model, site.runs, site.tests
+    inventory = site.inventory
+    model = site.inventory.model
+    runs = site.runs
+    tests = site.tests
     used = _used_runs(site)
     return Record(
         at=site.now.isoformat(),
@@ -200,14 +203,16 @@ def _classic(status: Status, result: ClassicResult) -> rows.ClassicRow:
 
     ``verdict`` is the test's own outcome. ``shown`` is the one that readers see, which may be stale or "in part".
     """
-    judged, note = result.taken, result.note
+    judged = result.taken
+    note = result.note
     source = result.sources[0] if result.sources else None
     shown = Outcome.STALE if result.outcome is Outcome.STALE else Outcome.of(judged.shown)
     requirement = next((test for test in status.of(Kind.TEST) if test.id == judged.classic.id), None)
     if requirement is not None and result.outcome is Outcome.ACCEPTED and shown is not Outcome.WARNING:
         judged, source = _with_worst_figure(result, requirement) or (judged, source)
         if shown is Outcome.ACCEPTED and requirement.state is not State.PROVEN:  # a pass alone may not prove it
-            shown, note = Outcome.IN_PART, requirement.why
+            shown = Outcome.IN_PART
+            note = requirement.why
     row = vars(replace(ClassicTest.of(judged), verdict=result.outcome, shown=shown, note=note))
     if source is None:
         return rows.ClassicRow(**row, test_guests=False, checked="")

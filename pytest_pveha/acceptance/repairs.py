@@ -115,7 +115,8 @@ def _of_gap(site: Evidence, needed: Requirement, gap: ProofGap) -> Repair:
                 remedy = "Install the guest agent, and back it up. Or add the other guest, if that can fail over."
             return replace(repair, remedy=remedy, commands=commands)
         case gaps.NOT_ENABLED if backup := _backup(site, needed.id):
-            guest, units = GuestId.of(needed.id), gap.fields["missing"]
+            guest = GuestId.of(needed.id)
+            units = gap.fields["missing"]
             inside = ("qm", "guest", "exec") if guest.is_vm else ("pct", "exec")
             enable = command(*inside, guest.number, "--", "systemctl", "enable", *units, on=_home(site, needed.id))
             remedy = f"Make sure that {listed(units)} runs, enable it, and back the guest up again."
@@ -149,7 +150,8 @@ def _home(site: Evidence, sid: str) -> str:
 
 def _backup(site: Evidence, sid: str) -> str:
     """Return the command that backs the guest up (vzdump(1)); empty if its node or the storage is unknown."""
-    backup, home = site.inventory.model.backup, _home(site, sid)
+    backup = site.inventory.model.backup
+    home = _home(site, sid)
     return command("vzdump", GuestId.of(sid).number, "--storage", backup.storage, on=home) if backup and home else ""
 
 

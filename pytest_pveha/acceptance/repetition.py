@@ -269,7 +269,8 @@ class _Job:
         The ``refused`` tests have no node that can be emptied. One stays selected only while its classic test is due,
         so that a run records the reason.
         """
-        site, selected = status.evidence, {}
+        site = status.evidence
+        selected = {}
         for test in tests:
             classic = _classic_of(status, same_id(test))
             if test not in refused or (classic is not None and classic.is_due):
@@ -279,7 +280,8 @@ class _Job:
             why = site.why_untestable(node)
             if why is None or why.code in CANNOT_BE_EMPTIED:  # an earlier run couldn't empty it, but this one can
                 testable.append(node)
-        cleared, exceptions = evaluate(site, testable=testable), {old.id: old for old in status.exceptions}
+        cleared = evaluate(site, testable=testable)
+        exceptions = {old.id: old for old in status.exceptions}
         requirements = [
             excepted(site, needed, exceptions.get(needed.id)) if needed.is_due else needed
             for needed in cleared.requirements

@@ -68,7 +68,8 @@ def evaluate(
         requirements = [*classic_tests(site, nodes), *nodes.requirements.values(), *guests]
         testable_nodes = nodes.testable
     else:
-        requirements, testable_nodes = list(standby_guests(site)), frozenset()
+        requirements = list(standby_guests(site))
+        testable_nodes = frozenset()
     requirements = [requirement.as_foreseen(foreseen) for requirement in requirements]
     requirements = with_objections(site, requirements)
     if site.inventory.model.standby is None:
@@ -80,7 +81,8 @@ def evaluate(
     for requirement in _meant(withdrawn, requirements, WITHDRAW):
         exceptions.pop(requirement.id, None)
     requirements = _with_exceptions(site, requirements, exceptions)
-    verdict, until = _verdict(site, requirements), _last_day(site, requirements)
+    verdict = _verdict(site, requirements)
+    until = _last_day(site, requirements)
     return StatusOf(site, tuple(requirements), verdict, until, testable_nodes, tuple(exceptions.values()))
 
 

@@ -385,7 +385,8 @@ class Result:
 
     @cached_property
     def _proven_cells(self) -> list[Cell]:
-        test, proofs = without_target(self.test.id), self.run.entry.proofs
+        test = without_target(self.test.id)
+        proofs = self.run.entry.proofs
         return [proof.cell for proof in proofs if proof.test == test and proof.cell.subject in self.targets]
 
     @cached_property

@@ -69,7 +69,8 @@ def read_sources(
     site_history = history(reports, site.site, site.cluster, simulated=site.simulated, tell=tell)
     entries = site_history.entries if every else _without_repeated(site_history.entries)
     listed_digests = {line.run: line.journal_sha256 for line in listed if line.journal_sha256}
-    runs, unusable = [], list(site_history.uncounted)
+    runs = []
+    unusable = list(site_history.uncounted)
     for entry in entries:
         run = read_run(folder, entry)
         if run.id in listed_digests and listed_digests[run.id] != _sealed_digest(run):
@@ -144,7 +145,8 @@ def remembered_runs(
 
 def _without_repeated(entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:
     """Return the entries without accepted read-only runs that a later run repeated. Nightly jobs make hundreds."""
-    kept, later_results = [], set()
+    kept = []
+    later_results = set()
     for entry in reversed(entries):
         result = entry.past.verdict, entry.tried, entry.accepted
         # only a destructive run has a gate
@@ -185,7 +187,8 @@ def gap_of_killed(run: SourceRun, sealed: Iterable[HistoryEntry]) -> MissingRun:
 
     No run does that before the earlier ones are healed, or taken over.
     """
-    entry, verdict = run.entry, run.entry.past.verdict
+    entry = run.entry
+    verdict = run.entry.past.verdict
     is_healed = any(later.folder > run.folder and later.targets and not later.watched for later in sealed)
     has_only_passed = not entry.failed and entry.targets.keys() <= set(entry.accepted)
     if is_healed and has_only_passed and Outcome.of(verdict) is Outcome.DIRTY:

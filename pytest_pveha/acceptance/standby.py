@@ -29,7 +29,8 @@ def takeovers(site: Evidence) -> Takeovers:
     """Return the object ``standby`` of acceptance.json."""
     standby = site.inventory.model.standby
     assert standby is not None
-    result, guest_rows = newest_drill(site), []
+    result = newest_drill(site)
+    guest_rows = []
     for sid, guest in standby.guests.items():
         in_drill = guest_in_drill(result, sid, guest.tier) if result else GuestInDrill()
         turn = in_drill.turn or TakeoverTurn()

@@ -103,7 +103,8 @@ def status_with(reports: Path, inventory: InventoryFile, present: PresentSite, n
 
 def status_after(folder: Path, inventory: InventoryFile, present: PresentSite | None, now: datetime) -> Status:
     """Return what ``read_status`` will return once the run in that folder is sealed. That needs its verdict."""
-    reports, verdict = folder.parents[1], json.loads((folder / "verdict.json").read_bytes())
+    reports = folder.parents[1]
+    verdict = json.loads((folder / "verdict.json").read_bytes())
     this_run = read_run(folder.parent, entry(folder.name, read(folder / "journal.jsonl"), Verdict.from_json(verdict)))
     present = _or_last_look(reports, inventory, present)
     runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs, every=False)

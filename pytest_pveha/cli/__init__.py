@@ -101,7 +101,8 @@ def parser(*, lists_all: bool = False) -> argparse.ArgumentParser:
     root.add_argument(_HELP_ALL, action="help", help="show all commands")
     root.add_argument("--version", action="version", version=f"pveha {__version__}", help="print the version and end")
     commands = root.add_subparsers(prog="pveha", metavar="COMMAND", required=True, help=argparse.SUPPRESS)
-    rows, by_task = dict[str, str](), list[str]()
+    rows = dict[str, str]()
+    by_task = list[str]()
     for task, modules in _GROUPS.items():
         by_task += ["", f"{task}:"]
         for module in modules:

@@ -24,7 +24,8 @@ class Answers:
 
     def ask(self, offers: Iterable[Offer]) -> bool:
         """Ask about each new offer, and return whether the plan must be made again. Raises UsageError after Ctrl-D."""
-        is_changed, nodes_to_replan = False, set[str]()
+        is_changed = False
+        nodes_to_replan = set[str]()
         plain_restarts: dict[str, list[Offer]] = {}
         for offer in offers:
             question = offer.option, set(offer.guests)

@@ -232,7 +232,8 @@ def _logged_in(booted: str | SiteError) -> Answer:
 
 def _power_states(observer: Observer) -> dict[str, PowerReading | SiteError]:
     """Ask all BMCs for their chassis power at once."""
-    clock, states = observer.site.clock, dict[str, PowerReading | SiteError]()
+    clock = observer.site.clock
+    states = dict[str, PowerReading | SiteError]()
 
     def ask(name: str, bmc: Bmc) -> None:
         try:
@@ -300,7 +301,9 @@ def _readiness(inventory: InventoryFile, observer: Observer) -> Iterator[Preflig
     ``Gate`` sorts the findings: ``shut`` ones block all faults, ``narrow`` ones only those of one guest or node.
     """
     for result in blocking_checks(observer):
-        title, answer, gate = result.check.title, result.answer, Gate.of([result], inventory)
+        title = result.check.title
+        answer = result.answer
+        gate = Gate.of([result], inventory)
         if gate == Gate():  # the check has no finding
             yield PreflightAnswer(answer.verdict, title, answer.saw)
         for finding in (*gate.shut, *gate.warnings, *gate.narrow):

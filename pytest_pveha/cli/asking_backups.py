@@ -24,7 +24,8 @@ GIB = 2**30
 
 def ask_backups(observer: Observer) -> Iterator[PreflightAnswer]:
     """Yield an answer for each endpoint of the backups. The readiness checks look at the backups themselves."""
-    backups, pbs = observer.site.backups, observer.site.pbs
+    backups = observer.site.backups
+    pbs = observer.site.pbs
     if backups is None or pbs is None:  # warnings() in check.py reports what can't be checked then
         return
     server = answer_to(
@@ -95,7 +96,8 @@ def _storage_matches(backups: Backups, pbs: Pbs) -> Answer:
     if mismatches:
         return no(f"{'; '.join(mismatches)}. Correct backup.pbs, or the storage with pvesm set")
     where = f"datastore {pbs.datastore}" + (f", namespace {pbs.namespace}" if pbs.namespace else "")
-    server, user = configured.get("server", "an unknown server"), configured.get("username", "an unknown user")
+    server = configured.get("server", "an unknown server")
+    user = configured.get("username", "an unknown user")
     return yes(f"backs up to {where} of {server}, as {user}")
 
 

@@ -78,7 +78,8 @@ class Causes:
     """The errors that earlier answers have reported, the nodes that are down, and the storages that are offline."""
 
     def __init__(self, down: Collection[str], *, is_cut_off: bool = False) -> None:
-        self._down, self._is_cut_off = down, is_cut_off
+        self._down = down
+        self._is_cut_off = is_cut_off
         """The nodes that are known to be down, and whether no node responds to this machine."""
         self._without_storage: set[str] = set()
         """The guests whose storage is offline."""

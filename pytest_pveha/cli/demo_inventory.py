@@ -86,7 +86,8 @@ def _running(cluster: Path, inventory: Path) -> Iterator[Embedded]:
 def _as_simulated(inventory: Path, cluster: Path) -> str:
     """Return the text of what ``pveha init`` wrote, with the simulator in place of addresses and secrets."""
     written = by_id(data_of(inventory))
-    found, played = data_of(record_of(inventory))["simulator"], data_of(cluster)["simulator"]
+    found = data_of(record_of(inventory))["simulator"]
+    played = data_of(cluster)["simulator"]
     # only the record has all guests, and only the cluster's file knows what their services need
     inside = {guest["id"]: guest for guest in played["guests"]}
     guests = [guest | inside.get(guest["id"], {}) for guest in found.get("guests", ())]

@@ -86,7 +86,8 @@ def _with_comments(new: list[str], old: list[str]) -> list[str]:
 
     A comment stays behind a value that hasn't changed. All others go to the top, with the value that they were about.
     """
-    lines, at_the_top = list(new), []
+    lines = list(new)
+    at_the_top = []
     new_values = [_split_comment(line)[0] for line in new]
     new_comments = {_split_comment(line)[1] for line in new}
     for line in old:

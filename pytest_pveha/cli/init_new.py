@@ -44,7 +44,8 @@ _KEYS = ("id_ed25519", "id_ecdsa", "id_rsa")
 
 def write_inventory(options: argparse.Namespace) -> None:
     """Read the cluster. Write its inventory, and beside that a file with what we found."""
-    site, packages = _Site(options), MissingPackages(asks=not options.no_questions)
+    site = _Site(options)
+    packages = MissingPackages(asks=not options.no_questions)
     access = site.access()
     try:
         description = describe(

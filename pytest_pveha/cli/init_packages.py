@@ -46,7 +46,8 @@ class MissingPackages:
 
     def _read(self, source: Source) -> None:
         """Note the programs that each node lacks, and whether one has a BMC but no ipmitool."""
-        self._missing, self._bmc_needs_ipmitool = {}, False
+        self._missing = {}
+        self._bmc_needs_ipmitool = False
         for name, node in source.nodes.items():
             with suppress(SiteError):  # `pveha check` asks again
                 missing = self._missing[name] = missing_programs(node, PROGRAMS, source.deadline())

@@ -21,7 +21,10 @@ from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.inventory.values import host_port
 
-UNCHANGED, WRITTEN, CHANGED, CANT_TELL = 0, 0, 1, 6
+UNCHANGED = 0
+WRITTEN = 0
+CHANGED = 1
+CANT_TELL = 6
 
 
 def update(path: Path, options: argparse.Namespace) -> int:
@@ -30,16 +33,19 @@ def update(path: Path, options: argparse.Namespace) -> int:
     With ``--write``, bring the inventory and that record up to date. Return the exit code.
     """
     inventory = load(path)
-    inventory_data, old_record = by_id(data_of(path)), recorded(path)
+    inventory_data = by_id(data_of(path))
+    old_record = recorded(path)
     forwards = options.forwards or _recorded_forwards(old_record)
     way_in = _way_in(inventory, forwards, options, old_record["inventory"] if old_record else inventory_data)
     trusted = partial(confirm_host_keys, asks=not options.no_questions)
     description = describe.describe(way_in, trusted, say=lambda what: None, any_size=True)
     if old_record is None:
         say(f"{record_of(path)} is missing, so the cluster is compared with the inventory itself")
-        old_inventory, old_simulator = _common(inventory_data, description.draft.data), description.simulator
+        old_inventory = _common(inventory_data, description.draft.data)
+        old_simulator = description.simulator
     else:
-        old_inventory, old_simulator = old_record["inventory"], old_record["simulator"]
+        old_inventory = old_record["inventory"]
+        old_simulator = old_record["simulator"]
     _doubt_vanished_bmcs(old_inventory, description.draft)
     inventory_changes = list(changes(old_inventory, description.draft))
     simulator_changes = list(

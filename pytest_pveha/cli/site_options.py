@@ -6,7 +6,8 @@ import argparse
 
 from pytest_pveha.errors import UsageError
 
-TOKEN, BMC = "PVEHA_TOKEN_SECRET", "PVEHA_BMC_PASSWORD"
+TOKEN = "PVEHA_TOKEN_SECRET"
+BMC = "PVEHA_BMC_PASSWORD"
 """Environment variables with secrets."""
 
 

@@ -28,7 +28,9 @@ def main() -> int:
     """Wait on stdin for the run's "done". If it dies instead, heal it. Arguments: run folder, inventory, run's pid."""
     signal.signal(signal.SIGTERM, lambda number, frame: None)  # not SIG_IGN, which its own children would inherit
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
-    run_dir, inventory, pidfd = Path(sys.argv[1]), Path(sys.argv[2]), _pidfd_of(int(sys.argv[3]))
+    run_dir = Path(sys.argv[1])
+    inventory = Path(sys.argv[2])
+    pidfd = _pidfd_of(int(sys.argv[3]))
     _avoid_oom_killer()
     inventory_text = _text(inventory)
     with contextlib.suppress(ConnectionError):  # the run was killed before it heard us

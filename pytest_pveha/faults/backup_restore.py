@@ -292,7 +292,8 @@ class GuestRestored(Fault):
 
         The steps are: end the restore, stop the copy, unlock it, detach volumes that aren't ours, and destroy it.
         """
-        site, deadline = observer.site, observer.site.clock.deadline
+        site = observer.site
+        deadline = observer.site.clock.deadline
         settings = site.copies.settings(self.copy, self.node)
         our_restores = site.copies.restores(self.copy, self.node, self.since, user=self.user)
         if settings is None:  # no guest has the copy's id, but a failed restore may have left a volume
@@ -340,7 +341,8 @@ class GuestRestored(Fault):
 
     def _removals(self, observer: Observer) -> list[str]:
         """Return the running tasks that destroy the copy."""
-        tasks, number = observer.site.cluster.recent_tasks(self.since), GuestId.of(self.copy).number
+        tasks = observer.site.cluster.recent_tasks(self.since)
+        number = GuestId.of(self.copy).number
         return [task.upid for task in tasks if task.type in REMOVALS and task.id == number and task.took is None]
 
     def _foreign_unused_keys(self, observer: Observer, task: TaskState, settings: Mapping[str, str]) -> list[str]:
@@ -356,7 +358,8 @@ class GuestRestored(Fault):
 
         Attached volumes were deleted with the copy, so a volume under such a name may be somebody else's by now.
         """
-        site, deadline = observer.site, observer.site.clock.deadline
+        site = observer.site
+        deadline = observer.site.clock.deadline
         if task.running or task.succeeded or not (volumes := self._volumes(observer)):
             return False
         if site.copies.created(task.upid, self.node).attached:
@@ -368,7 +371,8 @@ class GuestRestored(Fault):
 
     def _volumes(self, observer: Observer) -> list[str]:
         """Return the volumes with the copy's number on its storage."""
-        backups, deadline = observer.site.backups, observer.site.clock.deadline(READ)
+        backups = observer.site.backups
+        deadline = observer.site.clock.deadline(READ)
         return sorted(backups.disks(self.storage, self.copy, self.node, deadline)) if backups else []
 
     def _created_by_restore(self, observer: Observer, task: TaskState, volumes: list[str]) -> list[str]:
@@ -501,7 +505,8 @@ def _connected(observer: Observer, copy: RestoredCopy, closed: ClosedNetwork, ho
 
     Its links stay down if that network isn't seen to be closed, or if our program doesn't run in it.
     """
-    node, network = observer.site.nodes[copy.node], replace(closed.network, copies=frozenset({copy.sid}))
+    node = observer.site.nodes[copy.node]
+    network = replace(closed.network, copies=frozenset({copy.sid}))
     try:
         closed.inject(observer)
         node_links = links(node)
@@ -574,7 +579,8 @@ class Choice:
 
     def copy(self, fault: GuestRestored) -> RestoredCopy:
         """Describe the copy that this restore creates, with the inventory's settings for checking it."""
-        guest_block, settings = self.terms.of(self.guest.sid), self.contents.settings
+        guest_block = self.terms.of(self.guest.sid)
+        settings = self.contents.settings
         return RestoredCopy(
             self.copy_sid,
             self.node,
@@ -664,7 +670,8 @@ def _chosen_on_standby(observer: Observer, guest: Guest, planned_node: str) -> C
         if obstacle.verdict != "rejected":
             raise SiteError(obstacle.text)
         raise carrying(NotMet(obstacle.text, obstacle.details), obstacle)
-    saved, restore_block = takeover.saved(guest.sid), takeover.terms
+    saved = takeover.saved(guest.sid)
+    restore_block = takeover.terms
     note_age(observer, saved.usable[0])
     nodes = takeover.nodes_for(guest.sid)
     node = planned_node
@@ -704,11 +711,13 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool, at_most
         PreflightRefused: our token may not restore it, the copy would get a volume of the original, or a live restore
             would start it before it is isolated.
     """
-    site, settings = observer.site, choice.contents.settings
+    site = observer.site
+    settings = choice.contents.settings
     _check_restore(site, choice, live=live)
     disk_sizes = new_volumes(settings, choice.contents.saved)
     offset = site.nodes[choice.node].clock_offset()
-    number, removed_at = GuestId.of(choice.copy_sid).number, site.clock.now().utc / SECOND + at_most
+    number = GuestId.of(choice.copy_sid).number
+    removed_at = site.clock.now().utc / SECOND + at_most
     jobs = [job for job in site.cluster.backup_jobs() if job_exclusions.would_take(job, number, choice.node)]
     return GuestRestored(
         sid=choice.guest.sid,
@@ -845,7 +854,8 @@ def _usable_recovery_node(observer: Observer, backup: Backup, storage: str) -> s
     """Return a node on which HA would recover the guest, if one sees the backup and has room for the copy."""
     site = observer.site
     state = ClusterState.of_pass(site)
-    sid, backup_storage = backup.sid, backup.volume.partition(":")[0]
+    sid = backup.sid
+    backup_storage = backup.volume.partition(":")[0]
     if sid not in state.running or sid not in state.guests:
         return None
     free = free_memory(once_per_pass((site.cluster, free_memory), site.memory))

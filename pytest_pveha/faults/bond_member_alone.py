@@ -89,7 +89,9 @@ class BondMemberAlone(Fault):
 
     def inject(self, observer: Observer) -> None:
         """Start the script, and wait while it runs. It leaves a copy of the bond's state at the end of that time."""
-        node, clock, kept = observer.site.nodes[self.node], observer.site.clock, kept_of(self.tag)
+        node = observer.site.nodes[self.node]
+        clock = observer.site.clock
+        kept = kept_of(self.tag)
         lines = (
             *self._lines(active=self.member, others="down"),
             quote("sleep", f"{self.seconds:g}"),

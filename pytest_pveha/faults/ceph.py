@@ -46,10 +46,12 @@ STOP = 100.0
 STEADY = 45.0
 """Seconds that an OSD must be up before it counts as healed: a damaged one dies again while it recovers."""
 
-ECHOES, ECHO_EVERY = 3, 0.2
+ECHOES = 3
+ECHO_EVERY = 0.2
 """How many pings, how many seconds apart, show whether a node is cut off."""
 
-CLUSTER, PUBLIC = "cluster", "public"
+CLUSTER = "cluster"
+PUBLIC = "public"
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +81,8 @@ class _OsdFault(Fault):
 
     def preflight(self, observer: Observer) -> None:
         """Raise PreflightRefused unless the OSD runs as that process, and Ceph calls it up and in."""
-        node, unit = observer.site.nodes[self.node], osd_unit(self.osd)
+        node = observer.site.nodes[self.node]
+        unit = osd_unit(self.osd)
         try:
             active = node.units.active(unit)
             running = self.pid in node.pids()
@@ -293,7 +296,9 @@ class CephNetworkCut(Fault):
 
     def _ignores_pings(self, observer: Observer) -> Answer:
         """Answer yes if no other node gets a ping reply from the victim on that network, and at least one could try."""
-        site, errors, pingers = observer.site, [], []
+        site = observer.site
+        errors = []
+        pingers = []
         victim_addresses = dict(self.addresses)[self.node]
         others = [name for name, _ in self.addresses if name != self.node]
         for name, address in product(others, victim_addresses):
@@ -328,7 +333,8 @@ def ceph_network_cut(faults: Faults, victim: Node, network: str, *, at_most: str
 
     If both have the same addresses, either cut is one of the public network.
     """
-    run, site = faults.run, faults.run.site
+    run = faults.run
+    site = faults.run.site
     deadline = site.clock.deadline
     osd_map = _osd_map(run.observer)
     if has_one_network(osd_map):
@@ -546,7 +552,8 @@ def _take_in(observer: Observer, osd: int, weight: float) -> None:
 def _up_and_in(observer: Observer, name: str, weights: dict[int, float]) -> Answer:
     """Whether the node's OSDs run, and have been up and in with these weights for ``STEADY`` seconds."""
     observer.look()  # keeps watching the site
-    node, states = observer.site.nodes[name], _osd_map(observer).osds
+    node = observer.site.nodes[name]
+    states = _osd_map(observer).osds
     for osd, weight in weights.items():
         if not node.units.active(osd_unit(osd)):
             return no(f"{osd_unit(osd)} on {name} does not run")
@@ -554,7 +561,8 @@ def _up_and_in(observer: Observer, name: str, weights: dict[int, float]) -> Answ
             return no(f"Ceph calls osd.{osd} down")
         if states[osd].weight != weight:
             return no(f"osd.{osd} weighs {states[osd].weight:g}, and was {weight:g}")
-    now, names = observer.site.clock.now(), f"osd.{', osd.'.join(map(str, weights))} of {name}"
+    now = observer.site.clock.now()
+    names = f"osd.{', osd.'.join(map(str, weights))} of {name}"
     key = f"osds_back/{name}"
     # the noted value changes whenever an OSD comes up again, so each restart begins the wait anew
     observer.note(key, " ".join(f"{osd} since {states[osd].up_from}" for osd in weights), now, now, "ceph")

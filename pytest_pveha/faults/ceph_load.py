@@ -107,7 +107,8 @@ class CephLoad(Fault):
         clock = observer.site.clock
         with suppress(SiteError):  # the writer of a dead node has ended, too
             observer.site.nodes[self.node].disk.discard(self.scratch.lease, clock.deadline(READ))
-        writer_ends, watch_expires = clock.deadline(ENDS), clock.deadline(WATCHED)
+        writer_ends = clock.deadline(ENDS)
+        watch_expires = clock.deadline(WATCHED)
         while self._exists(observer):
             if writer_ends.expired():
                 try:
@@ -126,7 +127,8 @@ class CephLoad(Fault):
         return no(self._exists_text) if self._exists(observer) else yes(self._gone_text)
 
     def _exists(self, observer: Observer) -> bool:
-        scratch, clock = self.scratch, observer.site.clock
+        scratch = self.scratch
+        clock = observer.site.clock
         return ask_any_node(observer, lambda node: scratch.exists(node, clock.deadline(ASK)), (self.node,))
 
     @property
@@ -182,7 +184,8 @@ def _begin(run: FaultScenario, osd: OsdDaemon, terms: LoadTerms, at_most: float,
 
     Closing ``cleanup`` ends the load.
     """
-    observer, load = run.observer, terms.ceph.load
+    observer = run.observer
+    load = terms.ceph.load
     if not load.enabled:
         raise NoLoad("the load is switched off; set `ceph.load.enabled: true`")
     if not terms.granted:
@@ -227,7 +230,8 @@ def pool_for(maps: CephMap, osd: int, ceph: Ceph) -> str:
     Raises:
         NoLoad: nothing would be rebuilt, there is no such pool, or it has too little room.
     """
-    after_loss, load = without(maps, {osd}), ceph.load
+    after_loss = without(maps, {osd})
+    load = ceph.load
     if not (after_loss.clean_again and after_loss.rebuild_bytes):
         raise NoLoad(f"Ceph has nothing that it could rebuild elsewhere: {after_loss.in_words}")
     wanted = (load.pool,) if load.pool else ceph.pools
@@ -251,7 +255,8 @@ def _check_room(maps: CephMap, pool: Pool, fullest_after_rebuild: float, size: i
     Args:
         fullest_after_rebuild: the used share of the fullest OSD then. The image may lie on it completely.
     """
-    osds, limit = [osd for osd in maps.rooms.values() if osd.total], maps.osd_map.nearfull
+    osds = [osd for osd in maps.rooms.values() if osd.total]
+    limit = maps.osd_map.nearfull
     fullest_without_image = max(fullest_after_rebuild, *(osd.used / osd.total for osd in osds))
     share_of_smallest_osd = size / min(osd.total for osd in osds)
     fullest = fullest_without_image + share_of_smallest_osd

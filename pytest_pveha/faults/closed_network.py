@@ -85,7 +85,8 @@ class ClosedNetwork(Fault):
         return DeadMan.on_every(Undo(self.node, script, outlives_reboot=True))
 
     def inject(self, observer: Observer) -> None:
-        node, clock = observer.site.nodes[self.node], observer.site.clock
+        node = observer.site.nodes[self.node]
+        clock = observer.site.clock
         for name, _, mtu, vlan_aware in self.bridges:
             bridges.create(node, name, mtu, clock.deadline(ACT), vlan_aware=vlan_aware, forwards=self.forwards)
 

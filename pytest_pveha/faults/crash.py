@@ -254,7 +254,8 @@ class DaemonKilled(Fault):
 @verb
 def daemon_killed(faults: Faults, victim: Node, unit: str, *, at_most: str = "45 min") -> Broken:
     """Kill the daemon at the start."""
-    boot_id, pid = victim.boot_id(), victim.units.main_pid(unit)
+    boot_id = victim.boot_id()
+    pid = victim.units.main_pid(unit)
     return faults.run.break_with(
         lambda tag: DaemonKilled(tag, victim.name, bare(unit), pid, boot_id),
         DaemonKilled.kind,
@@ -367,7 +368,8 @@ class DaemonsFrozen(Fault):
 
         The LRM feeds the watchdog once in each round. A freeze right after that shows when its timeout began.
         """
-        clock, node = observer.site.clock, observer.site.nodes[self.node]
+        clock = observer.site.clock
+        node = observer.site.nodes[self.node]
         deadline = clock.deadline(LRM_ROUND)
         new_stamps = 0
         while new_stamps < 2 and not deadline.expired():  # the first status is of an earlier round
@@ -451,7 +453,8 @@ def on_guard(observer: Observer, name: str) -> bool:
     Until then HA may call the services started although they aren't: the node was back before HA missed it (seen on PVE
     9.2). True for a node that we didn't reset.
     """
-    now, reset_at_mono = observer.site.clock.now(), observer.began(f"reset_sent/{name}")
+    now = observer.site.clock.now()
+    reset_at_mono = observer.began(f"reset_sent/{name}")
     if reset_at_mono is None:
         return True
     manager = observer.look().manager

@@ -469,7 +469,8 @@ def about(fault: Fault, site: Site | None = None) -> dict[str, Any]:
     lost_nodes = reach.nodes.intersection(targets) or reach.nodes
 
     # both sets get guests and nodes: those that go down, and those that only stall
-    down, hung = reach.guests.down, reach.guests.hung
+    down = reach.guests.down
+    hung = reach.guests.hung
     if reach.act.undone_by:  # a short cut, which the nodes undo by that time, ends before any of them is reset
         hung |= lost_nodes
     else:

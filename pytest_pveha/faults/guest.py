@@ -258,7 +258,8 @@ def guest_moved(faults: Faults, guest: Guest, to: Node, *, alive: bool = True, a
     HA won't move it home at once if the guest has a ``failback`` of its own.
     """
     site = faults.run.site
-    node, rules = _home(site, guest), site.cluster.ha_rules()
+    node = _home(site, guest)
+    rules = site.cluster.ha_rules()
     failback = failback_to_lift(rules, site.nodes.names, guest.sid, to.name)
     return in_force(faults, GuestMoved(guest.sid, node.name, to.name, alive, failback), [guest.sid], at_most)
 
@@ -392,16 +393,20 @@ def _ask_to_run(observer: Observer, sid: str) -> None:
     if row is None:
         return
     if row.state == "error":
-        trouble, wanted = "was in error", "disabled"
+        trouble = "was in error"
+        wanted = "disabled"
     elif row.state == "stopped":
-        trouble, wanted = "was stopped", "started"
+        trouble = "was stopped"
+        wanted = "started"
     # HA has had its time to restart the guest by itself
     elif row.state == "started" and _seconds_waited(observer) > HA_TAKES:
         running = sid in observer.processes(observer.site.nodes[row.node]).ages
         starting = any(task.id == GuestId.of(sid).number for task in observer.site.cluster.running_tasks())
         if running or starting:
             return
-        trouble, wanted = "had no process", "stopped"  # HA believes that it runs: stop it first, then start it
+        # HA believes that it runs: stop it first, then start it
+        trouble = "had no process"
+        wanted = "stopped"
     else:
         return
     request(observer, sid, wanted)

@@ -214,7 +214,9 @@ def _dead_man(name: str, tag: str) -> DeadMan:
 
 def _add_rules(observer: Observer, name: str, tag: str, *traffic: rules.TrafficFilter) -> None:
     """Make the node drop that traffic now, and after each boot while its dead-man is armed."""
-    node, deadline, base_path = observer.site.nodes[name], observer.site.clock.deadline, kept_of(tag)
+    node = observer.site.nodes[name]
+    deadline = observer.site.clock.deadline
+    base_path = kept_of(tag)
     adding = rules.add_script(node, tag, f"{base_path}.rules", *traffic, deadline=deadline(ACT))
     script = "\n".join(("#!/bin/sh", only_while_armed(tag), *adding, ""))
     node.disk.write(f"{base_path}.boot", script, deadline(ACT))
@@ -223,7 +225,8 @@ def _add_rules(observer: Observer, name: str, tag: str, *traffic: rules.TrafficF
 
 
 def _remove_rules(observer: Observer, name: str, tag: str) -> None:
-    node, deadline = observer.site.nodes[name], observer.site.clock.deadline
+    node = observer.site.nodes[name]
+    deadline = observer.site.clock.deadline
     node.units.disarm(_unit(tag), deadline(ACT))  # first, because the watchdog may reset the node at any moment
     rules.remove(node, tag, deadline(ACT))
 
@@ -253,9 +256,11 @@ def _isolated(run: FaultScenario, victim: Node, at_most: float) -> Iterator[None
 
     If the node was reset, wait for its boot before healing. Afterwards, watch the site for ``RETURNS``.
     """
-    observer, addresses = run.observer, _addresses(run, victim)
+    observer = run.observer
+    addresses = _addresses(run, victim)
     device = _device(run, victim)
-    guarded, boot_id = _is_guarded(observer, victim.name), observer.boot_id(victim)
+    guarded = _is_guarded(observer, victim.name)
+    boot_id = observer.boot_id(victim)
     life.answers(observer, victim)  # records that it responds before the fault
 
     def make(tag: str) -> Isolation:
@@ -293,7 +298,8 @@ class _Outside:
             NoEffect: the node is a member again.
             HarmSeen: its watchdog didn't reset it. Healing it now keeps its guests from running twice.
         """
-        observer, name = self.observer, self.victim.name
+        observer = self.observer
+        name = self.victim.name
         online = view.membership.online if view.membership is not None and view.membership.quorate else {}
         # the answer may come from the isolated node itself, which always counts itself
         if online.get(name) and sum(online.values()) > 1:

@@ -70,12 +70,14 @@ class MainsCut(Fault):
 
         Without ``pdu.from_nodes`` in the inventory no node can do that. Then only the supervisor heals.
         """
-        site, node = observer.site, observer.site.nodes[self.node]
+        site = observer.site
+        node = observer.site.nodes[self.node]
         pdu_commands = self._pdu(observer).from_nodes
         if pdu_commands is None:
             return DeadMan.on_every()
         switch_outlets_on, status = pdu_commands.at(f"{kept}.outlets")
-        script, secret = [tried(switch_outlets_on)], ""
+        script = [tried(switch_outlets_on)]
+        secret = ""
         if node.bmc is not None and not site.without_dead_men:
             bmc_commands = node.bmc.from_a_node(f"{kept}.secret", site.clock.deadline(BMC))
             script += [quote("sleep", f"{BMC_BOOTS:.0f}"), *on_until_back({self.node: bmc_commands.on})]

@@ -23,7 +23,8 @@ ASKING = 30.0
 
 LRM = "pve-ha-lrm"
 
-LOOKS, PAUSE = 4, 30
+LOOKS = 4
+PAUSE = 30
 """How often, and after how many seconds each, a node's dead-man checks whether its LRM is stuck. The CRM takes the
 request in its next round, and may have to be elected first."""
 

@@ -76,9 +76,11 @@ def _lacking_means(kind: str, inventory: Inventory, victims: Collection[str]) ->
     if kind in _ONLY_WITH:
         sufficient_means, why = _ONLY_WITH[kind]
     elif kind == "kernel-crash" and not inventory.cluster.restarts_after_panic:
-        sufficient_means, why = any_control, _STAYS_DARK
+        sufficient_means = any_control
+        why = _STAYS_DARK
     elif kind == POWER_CUT["bmc"] and not inventory.cluster.proxmox:  # on Proxmox VE an isolation can stand in
-        sufficient_means, why = any_control, _NO_WATCHDOG
+        sufficient_means = any_control
+        why = _NO_WATCHDOG
     else:
         return None
     lacking = [

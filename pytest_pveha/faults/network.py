@@ -329,7 +329,8 @@ def cut_links(
         how: further fields of ``Partition``.
     """
     reached = run.reached
-    rest, silent = reached - cut_off, (run.site.nodes - reached - cut_off).names
+    rest = reached - cut_off
+    silent = (run.site.nodes - reached - cut_off).names
     addresses = tuple(sorted(run.site.cluster.ring_addresses().items()))
     if how.get("about_quorum"):
         how |= _deciding_device(run, rest)

@@ -24,7 +24,8 @@ PAUSE = 10.0
 BUSY = 60.0
 """Seconds for which a command is repeated while a BMC is busy."""
 
-ROUNDS, ROUND = 20, 30.0
+ROUNDS = 20
+ROUND = 30.0
 """How often a dead-man switches a node on that isn't back, and the seconds in between."""
 
 MEMBERS = "/etc/pve/.members"

@@ -98,7 +98,8 @@ class CordPulled(Fault):
 
         def has_lost_power(observer: Observer) -> Answer:
             nonlocal last_poll
-            node, now = observer.site.nodes[self.node], observer.site.clock.now().mono
+            node = observer.site.nodes[self.node]
+            now = observer.site.clock.now().mono
             responds = answers(observer, node)
             if responds and now - last_poll < LOOK:  # while it lives, poll the cluster only now and then
                 return no(f"{self.node} lives, and no operator says that its power cable is pulled")
@@ -123,15 +124,18 @@ class CordPulled(Fault):
             return answer
         # the operator need no longer answer
         observer.questions.settle(self._step("pull"))
-        silence, left_cluster = observer.change(f"answering/{self.node}"), observer.change(f"membership/{self.node}")
+        silence = observer.change(f"answering/{self.node}")
+        left_cluster = observer.change(f"membership/{self.node}")
         if silence is None or left_cluster is None:
             return answer
-        (last_response, first_silence), (_, first_missed) = silence, left_cluster
+        (last_response, first_silence) = silence
+        (_, first_missed) = left_cluster
         return yes(answer.saw, (last_response, max(first_silence, first_missed)))
 
     def heal(self, observer: Observer) -> None:
         """Tell operators which cords to plug in, and switch the node on at its BMC if it has power and stays off."""
-        node, operator = observer.site.nodes[self.node], self._operator(observer)
+        node = observer.site.nodes[self.node]
+        operator = self._operator(observer)
         # the operator may still pull a cable, or has pulled one
         if owed(observer, self._step("pull")) or not responding(observer.site.clock, node):
             text = f"put ALL power cables of {self.node} in again, and leave them in from now on."

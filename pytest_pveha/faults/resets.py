@@ -64,11 +64,15 @@ def reset_by_others(observer: Observer, name: str, kept: str) -> DeadMan:
         bmc_commands = victim.bmc.from_a_node(f"{kept}.secret", site.clock.deadline(BMC))
         if not bmc_commands.reset:
             raise refusal(POWER_CONTROL_UNUSABLE, f"the BMC of {name} knows no reset, so no other node could reset it")
-        reset, status, secret = tried(*bmc_commands.reset), bmc_commands.status, bmc_commands.secret
+        reset = tried(*bmc_commands.reset)
+        status = bmc_commands.status
+        secret = bmc_commands.secret
     elif pdu_commands is not None and pdu_commands.off:
         on, pdu_status = pdu_commands.at(f"{kept}.secret")
         cycle = each_of(tried(pdu_commands.off_at(f"{kept}.secret")), quote("sleep", f"{OFF:.0f}"), tried(on))
-        reset, status, secret = quote("sh", "-c", cycle), (pdu_status,), pdu_commands.secret()
+        reset = quote("sh", "-c", cycle)
+        status = (pdu_status,)
+        secret = pdu_commands.secret()
     else:
         return DeadMan.on_every()
     boot_seconds = boot_time(observer, name).allowance
@@ -166,7 +170,8 @@ def _stays_off(observer: Observer, bmc: Bmc) -> bool:
 
 def _last_logged(observer: Observer, name: str, bmc: Bmc) -> int | None:
     """Return when (mono ns) we saw a new power or watchdog event in the BMC's log; None if we have seen none."""
-    clock, key = observer.site.clock, f"bmc_last_event/{name}"
+    clock = observer.site.clock
+    key = f"bmc_last_event/{name}"
     asked = clock.now()
     with suppress(SiteError):
         numbers = [entry.number for entry in bmc.sel(clock.deadline(BMC)) if entry.event != "other"]
@@ -264,7 +269,8 @@ def _last_reset(observer: Observer, name: str, kept: str) -> int | None:
                 witness_by_time[clock.now().mono if latest_possible is None else latest_possible] = node.name
     if not witness_by_time:
         return None
-    latest, now = max(witness_by_time), clock.now()
+    latest = max(witness_by_time)
+    now = clock.now()
     at = Instant(latest, now.utc - (now.mono - latest))
     observer.note(f"reset_sent/{name}", str(latest), at, at, f"word on {witness_by_time[latest]}")
     return latest

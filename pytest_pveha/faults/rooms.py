@@ -167,7 +167,8 @@ class RoomPowerCut(Fault):
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether each BMC says off twice, 2 s apart, and each node is silent and no member."""
-        site, clock = observer.site, observer.site.clock
+        site = observer.site
+        clock = observer.site.clock
         for _ in range(2):
             self._note_outlets(observer)
             if (still_on := why_not_off(observer, self._by_bmc)) is not None:
@@ -290,7 +291,8 @@ class FeedCut(Fault):
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether each node and its BMC are silent, and each node left the membership."""
-        view, nodes = observer.look(), [observer.site.nodes[name] for name in self.nodes]
+        view = observer.look()
+        nodes = [observer.site.nodes[name] for name in self.nodes]
         for answer in (has_left(observer, node, view) for node in nodes):
             if answer.verdict != "yes":
                 return answer
@@ -370,7 +372,8 @@ class RoomCut(Fault):
     @property
     def reach(self) -> Reach:
         """The losing room, or both rooms as sides if the quorum device decides between them."""
-        everybody, room = frozenset((*self.cut_off, *self.rest)), frozenset(self.cut_off)
+        everybody = frozenset((*self.cut_off, *self.rest))
+        room = frozenset(self.cut_off)
         sides = (room, frozenset(self.rest)) if self.halves else ()
         hit = everybody if self.halves else room
         return Reach(hit, sides=sides, site_wide=True, quorum=QuorumLoss(splits=True), act=Act(undone_by=self.brief))
@@ -547,13 +550,15 @@ class SwitchLoss(Filtered):
 @dry_run(SwitchLoss.kind, of="cluster", switch=lambda test: test.params.get("switch"))
 def switch_loss(faults: Faults, switch: str, *, at_most: str = "15 min") -> Broken:
     """Keep all traffic blocked that, by the inventory, passes over that switch alone."""
-    make, nodes = filtered(faults.run, switch), faults.run.site.nodes
+    make = filtered(faults.run, switch)
+    nodes = faults.run.site.nodes
     return faults.run.break_with(make, SwitchLoss.kind, nodes.names, parse_duration(at_most), dies=False)
 
 
 def filtered(run: FaultScenario, switch: str) -> Callable[[str], SwitchLoss]:
     """Work out which traffic uses only that switch, and return a function that makes its ``SwitchLoss`` from a tag."""
-    site, layout = run.site, run.site.layout
+    site = run.site
+    layout = run.site.layout
     everybody(run, "a switch")  # refuses if a node is already down
     lost_networks = layout.on_switch(switch)
     ring = tuple(sorted(site.cluster.ring_addresses().items()))
@@ -567,7 +572,8 @@ def filtered(run: FaultScenario, switch: str) -> Callable[[str], SwitchLoss]:
         )
         for name, addresses in non_ring
     )
-    device, port = ("", 0)
+    device = ""
+    port = 0
     if layout.device_switch == switch:
         device, port = corosync.device_host(next(iter(site.nodes)))
     bmcs = {node.bmc_address[0] for node in site.nodes if node.bmc_address} if "bmc" in lost_networks else set()

@@ -44,7 +44,8 @@ from pytest_pveha.terms.left_out import NOT_APPLICABLE
 from pytest_pveha.terms.packages import PGREP, PKILL, SYSTEMD_RUN
 from pytest_pveha.terms.refusals import NETWORK_NOT_FILLED, refusal
 
-MIGRATION, STORAGE = "migration", "storage"
+MIGRATION = "migration"
+STORAGE = "storage"
 
 FULL = 80.0
 """Per cent of its speed that a NIC must receive, on average from the start of the load to its end."""
@@ -128,7 +129,9 @@ class Saturation(Fault):
         """Refuse unless each receiver's speed is known, its senders could fill its NIC, and they can log in there."""
         sender_counts = Counter((stream.receiver, stream.nics) for stream in self.streams)
         for stream in self.streams:
-            sender, peer, address = stream.sender, stream.receiver, stream.address
+            sender = stream.sender
+            peer = stream.receiver
+            address = stream.address
             speeds = [speed for _, speed in stream.nics if speed]
             if not speeds:
                 raise RuledOut(
@@ -176,7 +179,8 @@ class Saturation(Fault):
 
     def inject(self, observer: Observer) -> None:
         """Start SSH connections that send zeros from each sender to its receiver, and that time out by themselves."""
-        site, receivers = observer.site, [stream.receiver for stream in self.streams]
+        site = observer.site
+        receivers = [stream.receiver for stream in self.streams]
 
         def start(stream: Stream, delay: float) -> None:
             timeout = ("timeout", str(math.floor(self.seconds - delay)))
@@ -239,7 +243,8 @@ class Saturation(Fault):
         clock = observer.site.clock
 
         def read(node: Node) -> tuple[int, dict[str, int]]:
-            asked, received = clock.now().mono, nic_load.received(node, clock.deadline(READ))
+            asked = clock.now().mono
+            received = nic_load.received(node, clock.deadline(READ))
             return (asked + clock.now().mono) // 2, received
 
         with one_pass(clock):  # so that all nodes are asked at the same time
@@ -280,7 +285,8 @@ def saturation(faults: Faults, network: str) -> Broken:
     """
     if network not in (MIGRATION, STORAGE):
         raise UsageError(f"network={network!r}: expected {MIGRATION!r} or {STORAGE!r}")
-    run, site = faults.run, faults.run.site
+    run = faults.run
+    site = faults.run.site
     nodes = everybody(run, "a full network")
     with _refusing(network), one_pass(site.clock):
         wirings = nodes.each(wiring)
@@ -292,7 +298,8 @@ def saturation(faults: Faults, network: str) -> Broken:
             _refuse(network, "no two nodes have an address in it")
         why = "no two nodes reach a storage over an IP network, so there is none to fill"
         raise carrying(RuledOut(why), NOT_APPLICABLE(why=why))
-    ids, seconds = tuple(site.cluster.node_ids().items()), corosync.ring(site.cluster).undone_by
+    ids = tuple(site.cluster.node_ids().items())
+    seconds = corosync.ring(site.cluster).undone_by
     timeout_fields = timeouts.token, timeouts.ping_interval, timeouts.ping_timeout
     return run.break_with(
         lambda tag: Saturation(tag, nodes.names, network, streams, ids, timeout_fields, seconds),
@@ -315,7 +322,8 @@ def _migration(observer: Observer) -> dict[str, str]:
 
 def _storages(observer: Observer, wired: Mapping[str, RingWiring]) -> list[dict[str, str]]:
     """Return a mapping of node to address for each network of Ceph, and for the way to each server of guests' disks."""
-    site, networks = observer.site, []
+    site = observer.site
+    networks = []
     if site.has_ceph:
         osds = ask_any_node(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK))).osds.values()
         # Ceph's public and cluster network; a node is in it if it has one of the OSDs' addresses

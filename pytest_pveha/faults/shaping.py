@@ -147,7 +147,8 @@ def left(node: Node, tag: str, at: Sequence[Hook], deadline: Deadline) -> list[s
 def counted(node: Node, tag: str, deadline: Deadline) -> tuple[int, int]:
     """Return how many packets netem has passed on, and how many it has dropped."""
     for row in rows(node, deadline, "tc", "-j", "-s", "qdisc", "show", "dev", device(tag)):
-        passed, dropped = row.get("packets"), row.get("drops")
+        passed = row.get("packets")
+        dropped = row.get("drops")
         if row.get("kind") == "netem" and isinstance(passed, int) and isinstance(dropped, int):
             return passed, dropped
     raise ProtocolError(f"node {node.name}: {device(tag)} has no netem qdisc that counts packets")

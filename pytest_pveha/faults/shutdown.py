@@ -263,7 +263,9 @@ def _up(observer: Observer, name: str) -> Answer:
 
 def _switched_off(observer: Observer, name: str) -> str:
     """Return a clause for a message if the node's boot is overdue and its BMC says that it is off; else nothing."""
-    clock, bmc, offline_since = observer.site.clock, observer.site.nodes[name].bmc, observer.began(f"membership/{name}")
+    clock = observer.site.clock
+    bmc = observer.site.nodes[name].bmc
+    offline_since = observer.began(f"membership/{name}")
     if (
         bmc is not None
         and offline_since is not None

@@ -163,7 +163,8 @@ class SlowNetwork(Fault):
         ids = dict(self.ids)
         round_trips = []
         for name, peer, link in self.ways:
-            old, new = before[name].links.get((ids[peer], link)), after[name].links.get((ids[peer], link))
+            old = before[name].links.get((ids[peer], link))
+            new = after[name].links.get((ids[peer], link))
             bounds = new.round_trip_since(old) if old and new else None
             if bounds is None:
                 if self.excess:  # beyond what corosync tolerates, pings may stay unanswered
@@ -185,7 +186,8 @@ class SlowNetwork(Fault):
 
     def heal(self, observer: Observer) -> None:
         """Ask every node, even after one that doesn't answer. ``healed`` says what is left."""
-        site, hooks = observer.site, dict(self.hooks)
+        site = observer.site
+        hooks = dict(self.hooks)
 
         def undo(node: Node) -> str:
             return node.act(
@@ -277,14 +279,16 @@ def _slowed(
 
     If corosync may not tolerate the values, all nodes count as victims, and the fault ends before any watchdog expires.
     """
-    site, nodes = run.site, everybody(run, "a slow network")
+    site = run.site
+    nodes = everybody(run, "a slow network")
     addresses = site.cluster.link_addresses()
     for name in nodes.names:
         check_addresses(name, addresses.get(name, {}).values())
     ways = tuple(filter(is_slow, _all_ways(nodes, addresses)))
     if not ways:
         raise UsageError("no corosync link would be slowed; name some of the nodes, and not all of them as a room")
-    slowed_links, ids = {link for _, _, link in ways}, site.cluster.node_ids()
+    slowed_links = {link for _, _, link in ways}
+    ids = site.cluster.node_ids()
 
     def hooks(node: Node) -> tuple[shaping.Hook, ...]:
         flows = [(addresses[peer][link], KNET[0] + link) for name, peer, link in ways if name == node.name]
@@ -300,10 +304,14 @@ def _slowed(
     why_too_much = excess(timeouts.tolerated(len(ids)), *delay_jitter_loss, has_spare=has_spare)
     if why_too_much:
         undone_by = corosync.ring(site.cluster).undone_by
-        endangered, seconds, grace = nodes, min(parse_duration(at_most), undone_by - SOON), SOON
+        endangered = nodes
+        seconds = min(parse_duration(at_most), undone_by - SOON)
+        grace = SOON
     else:
         undone_by = 0.0
-        endangered, seconds, grace = victims, parse_duration(at_most), GRACE
+        endangered = victims
+        seconds = parse_duration(at_most)
+        grace = GRACE
     timeout_fields = timeouts.token, timeouts.ping_interval, timeouts.ping_timeout
     return run.break_with(
         lambda tag: SlowNetwork(
@@ -346,7 +354,8 @@ def impairment(tolerated: float, delay: str | None, jitter: str | None, loss: fl
         delay_ms = 0.8 * GENTLE * tolerated
         jitter_ms = delay_ms / 4  # the remaining fifth
     else:
-        delay_ms, jitter_ms = _milliseconds("delay", delay), 0.0
+        delay_ms = _milliseconds("delay", delay)
+        jitter_ms = 0.0
     if jitter is not None:
         jitter_ms = _milliseconds("jitter", jitter)
     if isinstance(loss, bool) or not isinstance(loss, int | float) or not 0 <= loss <= 100:

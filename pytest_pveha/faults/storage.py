@@ -78,7 +78,8 @@ class Undone:
 
         ``failed`` has (node, device) for each path that rules can't cut, as with Fibre Channel. multipathd fails those.
         """
-        site, traffic = observer.site, [rules.TrafficFilter((address,), tcp=port) for address, port in self.servers]
+        site = observer.site
+        traffic = [rules.TrafficFilter((address,), tcp=port) for address, port in self.servers]
         if traffic:
             for name in self.nodes:
                 rules.add(site.nodes[name], self.tag, *traffic, *more, deadline=site.clock.deadline(READ))

@@ -202,7 +202,8 @@ class StorageFailover(Fault):
 
     def preflight(self, observer: Observer) -> None:
         """Refuse unless all paths work, the nodes would wait out the failover, and the storage is healthy."""
-        site, outage = observer.site, self._failover(observer).outage
+        site = observer.site
+        outage = self._failover(observer).outage
         storage = served(site, self.storage, lambda: site.clock.deadline(READ), machine=True)
         for node, luns in storage.all_luns.items():
             for lun in luns:
@@ -221,7 +222,8 @@ class StorageFailover(Fault):
 
     def inject(self, observer: Observer) -> None:
         """Run the inventory's failover command, or ask the operator and wait until they say that it is done."""
-        failover, clock = self._failover(observer), observer.site.clock
+        failover = self._failover(observer)
+        clock = observer.site.clock
         if failover.operator is None:
             failover.run(self.storage, "command", clock)
             return
@@ -261,7 +263,8 @@ class StorageFailover(Fault):
 
     def heal(self, observer: Observer) -> None:
         """Ask the operator to fail back if they may have failed over. Otherwise run the command ``back``, if any."""
-        failover, clock = self._failover(observer), observer.site.clock
+        failover = self._failover(observer)
+        clock = observer.site.clock
         if failover.operator is not None and owed(observer, f"{self.name}-over"):
             text = f"give storage {self.storage} back to its first controller or server, and leave it so from now on."
             observer.questions.remind(f"{self.name}-back", text, failover.operator, failover.operator.answer_within)
@@ -299,7 +302,8 @@ def storage_failover(faults: Faults, storage: Served, *, at_most: str = "10 min"
     Args:
         at_most: without the time that the operator has to do it.
     """
-    nodes, failover = everybody(faults.run, "a storage").names, faults.run.site.failovers.get(storage.name)
+    nodes = everybody(faults.run, "a storage").names
+    failover = faults.run.site.failovers.get(storage.name)
     if failover is None:
         raise refusal(
             INVENTORY_INCOMPLETE, f"nobody can fail storage {storage.name} over; add storages.{storage.name}.failover"

@@ -32,7 +32,8 @@ from pytest_pveha.terms.refusals import (
     refusal,
 )
 
-DOWN, UP = "down", "up"
+DOWN = "down"
+UP = "up"
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +125,8 @@ class SwitchPulled(Fault):
 
     def _lost_networks(self, site: Site, address: str) -> list[str]:
         """Return the corosync links and other networks of that address of a node that have no other switch."""
-        rings, cidrs = site.cluster.link_addresses().values(), site.layout.cidrs
+        rings = site.cluster.link_addresses().values()
+        cidrs = site.layout.cidrs
         lost = [f"link {link}" for link in self.links if any(ring.get(link) == address for ring in rings)]
         for name in site.layout.on_switch(self.switch):
             if name in cidrs and ip_address(address) in ip_network(cidrs[name]):
@@ -283,7 +285,8 @@ def switch_pulled(faults: Faults, switch: str, *, at_most: str = "20 min") -> Br
         at_most: without the time that the operator has to do it.
     """
     site = faults.run.site
-    lost_networks, operator = site.layout.on_switch(switch), site.switch_operators.get(switch)
+    lost_networks = site.layout.on_switch(switch)
+    operator = site.switch_operators.get(switch)
     all_links = next(iter(site.cluster.link_addresses().values()), {})
     links = links_of(lost_networks)
     pulled = SwitchPulled(

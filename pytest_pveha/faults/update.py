@@ -145,7 +145,8 @@ class NodeUpdated(CleanReboot):
 
         A crash in the middle of dpkg cuts SSH off too, so the node's log must show which it was.
         """
-        code, node = self.command.exit_code, observer.site.nodes[self.node]
+        code = self.command.exit_code
+        node = observer.site.nodes[self.node]
         how = "was killed" if code is None else f"ended with exit code {code}"
         if code == 0:
             return yes(f"the command {how}")

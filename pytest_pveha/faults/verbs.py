@@ -20,7 +20,8 @@ from pytest_pveha.terms.handle_arguments import takes_handles
 Broken = AbstractContextManager[None]
 """Injects a fault when it is entered, and heals it at the end."""
 
-TRIAL_LIMIT, TRIAL_GRACE = 20.0, 5.0
+TRIAL_LIMIT = 20.0
+TRIAL_GRACE = 5.0
 """Seconds that a trial of a cut may last, and seconds after that until the nodes undo it themselves."""
 
 

@@ -153,7 +153,8 @@ class ChangeLog:
         transcript.listener = None
         self._restore.close()
         with self._lock:
-            files, self._files = self._files, {}
+            files = self._files
+            self._files = {}
             folded = self._folded().encode()
         warnings = []
         for path, size_before_us in files.items():

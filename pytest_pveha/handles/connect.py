@@ -222,7 +222,8 @@ def _api(inventory: InventoryFile, endpoints: list[Endpoint], clock: Clock) -> P
     """Return the API's client. It reads the token's secret only at its first request."""
     api = inventory.model.cluster.api
     assert api is not None
-    secret, token = api.token_secret, api.token_id
+    secret = api.token_secret
+    token = api.token_id
     if secret is None or token is None:
         raise InventoryError(f"{inventory.path}: cluster.api: token_id and token_secret are needed")
     trust = Trust(
@@ -358,7 +359,9 @@ def probed(sid: str, probes: Sequence[Probe], folder: Path) -> Guest:
     Commands run in ``folder``. A page without a timeout of its own also gets a fast probe of its port.
     """
     new_addresses: dict[str, str] = {}  # old host → new address; shared by all probes, and filled during the run
-    pages, clients, ports = [], [], []
+    pages = []
+    clients = []
+    ports = []
     for probe in probes:
         if http := probe.http:
             pages.append(

@@ -24,7 +24,8 @@ from pytest_pveha.handles.wire.ssh import CommandResult
 
 STDIN = "/dev/stdin"
 
-TIMED_OUT, NO_SUCH_TOOL = 124, 127
+TIMED_OUT = 124
+NO_SUCH_TOOL = 127
 _KILLED = 137
 """Exit statuses of timeout(1)."""
 
@@ -97,11 +98,13 @@ class FencePath:
         tried.
         """
         first, *others = self._commands.status
-        reply, self._variant = self._ask_power(first, seconds), 0
+        reply = self._ask_power(first, seconds)
+        self._variant = 0
         for number, words in enumerate(others, 1):
             if reply.power or reply.silent or reply.missing or reply.refused:
                 break
-            reply, self._variant = self._ask_power(words, seconds), number
+            reply = self._ask_power(words, seconds)
+            self._variant = number
         return reply
 
     def tells(self, seconds: int) -> dict[str, str]:
@@ -144,7 +147,8 @@ class FencePath:
         """Run that status command on the peer, between two ``date`` commands that time it, and interpret its result."""
         print_time = quote("date", "+%s.%N")
         result = self._run(all_of(print_time, _with_timeout(words, seconds), print_time), seconds)
-        out, err = result.stdout.decode(errors="replace"), result.stderr.decode(errors="replace")
+        out = result.stdout.decode(errors="replace")
+        err = result.stderr.decode(errors="replace")
         status = TIMED_OUT if result.exit_status == _KILLED else result.exit_status
         power = _power(out) if status == 0 else ""
         least_seconds = _least_seconds(out, status, seconds, result.answered_at.mono - result.asked_at.mono)

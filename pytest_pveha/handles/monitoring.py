@@ -85,7 +85,8 @@ class Monitoring:
 
 def monitoring_of(inventory: InventoryFile, clock: Clock) -> Monitoring | None:
     """Return the site's monitoring; None if the inventory names none. A simulated site reads only the simulator's."""
-    block, within = inventory.model.alerts, inventory.model.objectives.alert_within
+    block = inventory.model.alerts
+    within = inventory.model.objectives.alert_within
     if block is None or within is None:
         return None
     source: Alertmanager | AlertCommand
@@ -96,7 +97,8 @@ def monitoring_of(inventory: InventoryFile, clock: Clock) -> Monitoring | None:
         pins = (manager.fingerprint,) if manager.fingerprint else ()
         trust = Trust(ca_file, pins, "its certificate file") if manager.url.startswith("https:") else None
         password = cache(partial(manager.password.resolve, inventory.base)) if manager.password else None
-        receiver, user = manager.receiver or "", manager.user or ""
+        receiver = manager.receiver or ""
+        user = manager.user or ""
         source = Alertmanager(manager.url, clock, manager.filter, receiver, trust, user, password)
     elif block.command and not inventory.simulated:
         source = AlertCommand(block.command, inventory.base, clock)

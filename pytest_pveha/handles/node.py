@@ -154,7 +154,8 @@ def _boot_id(node: str, text: str) -> str:
 def _processes(node: str, result: CommandResult) -> Processes:
     """Parse the node's boot id and the output of ``ps`` that follows it into each guest process's age in seconds."""
     boot_line, *rest = _lines(good(node, _PS, result).stdout)
-    ages, waiting = dict[str, int](), set[str]()
+    ages = dict[str, int]()
+    waiting = set[str]()
     for line in rest:
         if (process := _PROCESS.match(line)) is None:
             continue
@@ -201,7 +202,8 @@ def _votes(node: str, result: CommandResult) -> Votes:
     figures: dict[str, str] = {}
     consistent = True
     for line in _QUORUM.finditer(text):
-        key, value = line["key"], line["value"].strip()
+        key = line["key"]
+        value = line["value"].strip()
         first_value = figures.setdefault(key, value)
         if value != first_value or not _FIGURES[key].fullmatch(value):
             consistent = False
@@ -315,7 +317,8 @@ class Node:
 
         The node didn't answer, and callers shouldn't wait for each further question.
         """
-        before, self._given_up = self._given_up, because
+        before = self._given_up
+        self._given_up = because
         try:
             yield
         finally:
@@ -390,7 +393,8 @@ class Node:
         if not _EPOCH.fullmatch(result.stdout):  # float() accepts "nan", which differs from no number
             raise ProtocolError(f"node {self.name}: `date` printed {result.stdout[:60]!r}, expected a time")
         theirs = float(result.stdout)
-        asked, answered = result.asked_at.utc / SECOND, result.answered_at.utc / SECOND
+        asked = result.asked_at.utc / SECOND
+        answered = result.answered_at.utc / SECOND
         return ClockOffset(theirs - (asked + answered) / 2, (answered - asked) / 2 + 0.001)
 
     def journal(self, since: float, units: tuple[str, ...], deadline: Deadline | None = None) -> list[JournalLine]:

@@ -15,7 +15,8 @@ from pytest_pveha.handles.shell import ShellLine, all_of, each_of, ignoring_erro
 from pytest_pveha.handles.wire import redaction
 from pytest_pveha.handles.wire.ssh import CommandResult
 
-_GOOD, _FAILED = quote("echo", "pveha", "", "answered"), quote("echo", "pveha", "", "failed")
+_GOOD = quote("echo", "pveha", "", "answered")
+_FAILED = quote("echo", "pveha", "", "failed")
 _END = re.compile(rb"pveha  (answered|failed)\n")
 """The marks that end each answer. `ps` shows them in our command, too, but with the empty word in quotes."""
 _MARK = quote("echo", "pveha", "", "ended")

@@ -134,7 +134,8 @@ class Site:
 
     def memory(self, deadline: Deadline | None = None) -> dict[str, tuple[int, int]]:
         """Return the total bytes of each online node, and those that it can't give to guests."""
-        memory, guests = self.cluster.memory(deadline), self.cluster.guests(deadline)
+        memory = self.cluster.memory(deadline)
+        guests = self.cluster.guests(deadline)
         return without_cache(memory, guests.values(), self.nodes, self.cluster, self.clock)
 
     def versions(self) -> dict[str, str]:

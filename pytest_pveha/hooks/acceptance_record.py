@@ -41,7 +41,8 @@ def foresee_record(status: Status, foreseen: Mapping[str, Finding], tried: Colle
 
     ``foreseen`` maps a requirement's id to why the plan can't prove it. Test guests try the nodes in ``tried``.
     """
-    site, gaps = status.evidence, dict(foreseen)
+    site = status.evidence
+    gaps = dict(foreseen)
     for guest in with_proving_runs(status).of(Kind.GUEST):
         answer = site.answers.get(guest.id)
         any_run_proves_it = guest.proving_run == QUICK_RUN
@@ -110,7 +111,8 @@ class FinalRecord:
         """Do what ``pveha acceptance`` does."""
         try:
             with progress.busy("writing the acceptance record"):
-                folder, key = reports(config), coming.signing_key
+                folder = reports(config)
+                key = coming.signing_key
                 written = write_record(folder, coming.inventory, coming.present, signing_key=key, name=coming.name)
         except PvehaError as error:
             return cls(None, str(error))
@@ -134,9 +136,11 @@ def conclude_with_record(
     """Print one screen for run and record. It ends with the verdict, and the PDF or a failed run's report."""
     report = Styled(f"report:  {progress.path(run.folder) / 'report.html'}", is_command=True)
     pdf = Styled(f"print:  {progress.path(record.pdf)}", is_command=True)
-    other_file, main_file = Part(Need.NOTES, [report]), pdf
+    other_file = Part(Need.NOTES, [report])
+    main_file = pdf
     if not stored.verdict.is_accepted:
-        other_file, main_file = Part(Need.ALWAYS, [pdf]), report
+        other_file = Part(Need.ALWAYS, [pdf])
+        main_file = report
     parts = last_screen.of_acceptance(
         stored,
         record.page.summary,

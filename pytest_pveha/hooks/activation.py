@@ -51,7 +51,8 @@ def use_defaults(config: pytest.Config) -> None:
         config._rootpath = here  # pytest chose it by the inventory's path, which it took for a test's
     config._inicache["testpaths"] = paths = default_paths(here)
     if config.args_source is not config.ArgsSource.ARGS:
-        config.args, config.args_source = paths, config.ArgsSource.TESTPATHS
+        config.args = paths
+        config.args_source = config.ArgsSource.TESTPATHS
 
 
 def _load(config: pytest.Config, path: Path) -> tuple[InventoryFile, UpdateRequest | None]:

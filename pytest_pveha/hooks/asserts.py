@@ -62,11 +62,13 @@ class Asserts:
     @pytest.hookimpl(wrapper=True)
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> Generator[None, object, object]:
         """Count the test's passing asserts, and record them as claims if it runs to its end."""
-        run, test = pyfuncitem.config.stash.get(OPEN_RUN, None), suite_test(pyfuncitem)
+        run = pyfuncitem.config.stash.get(OPEN_RUN, None)
+        test = suite_test(pyfuncitem)
         if run is None or test is None:
             return (yield)
         self._counts_now = lambda: assert_counts(test, run.journal.lines)
-        self._module, self._passed = getattr(inspect.unwrap(pyfuncitem.function), "__globals__", None), Counter()
+        self._module = getattr(inspect.unwrap(pyfuncitem.function), "__globals__", None)
+        self._passed = Counter()
         try:
             with _reworded(pyfuncitem):
                 result = yield

@@ -165,7 +165,8 @@ def _exit_reason(run: Run) -> str:
 
 def site_afterwards(run: Run, verdict: Verdict) -> Styled:
     """Return a line that says whether the site is healed. That needs every undo recorded, and a final comparison."""
-    lines, inventory = run.journal.lines, shell_word(run.declared.path)
+    lines = run.journal.lines
+    inventory = shell_word(run.declared.path)
     remains = [f"the fault {fault.fault} isn't undone" for fault in open_faults(lines)]
     remains += [change.what for change in open_changes(lines)]
     remains += verdict.left.differences

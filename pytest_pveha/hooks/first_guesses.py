@@ -28,7 +28,8 @@ class FirstGuesses:
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, object, object]:
         """Let a suite test pass names, such as ``"pve1"``, to our functions that take guests, nodes or OSDs."""
-        run, test = item.config.stash.get(OPEN_RUN, None), suite_test(item)
+        run = item.config.stash.get(OPEN_RUN, None)
+        test = suite_test(item)
         if run is None or test is None:
             return (yield)
         handles = NamedHandles(run.observer, run.declared, lambda: has_injected(test, run.journal.lines))
@@ -60,7 +61,8 @@ def _advised(item: pytest.Item) -> Generator[None, object, object]:
 
 def advice(error: AttributeError, nodes: Iterable[Node]) -> str:
     """Return what to write instead of the missing attribute; empty if the error must keep its traceback."""
-    handle, name = error.obj, error.name
+    handle = error.obj
+    name = error.name
     if handle is None or name is None or _is_our_bug(error):
         return ""
     if isinstance(handle, str) and GuestId.of(handle).kind in ("vm", "ct") and hasattr(Guest, name):

@@ -159,7 +159,8 @@ def copy_of(
     run: Scenario | Claims, objectives: Objectives, request: pytest.FixtureRequest
 ) -> Callable[[Guest], RestoredCopy]:
     """A function that restores a guest as a copy, boots it, checks it and removes it: ``copy = copy_of(protected)``."""
-    test, whole_run = suite_test(request.node), open_run(request.config)
+    test = suite_test(request.node)
+    whole_run = open_run(request.config)
     assert test is not None
     if test.group and test.event:
         whole_run.journal.name_event(test.event, test.footprint.guest)
@@ -274,11 +275,16 @@ def _choose(
     """
     # a pinned test has only one candidate, whatever the number of its role
     role: str = "other-1" if test.pin.node and place_of(request.param) else request.param
-    run, manager = open_run(request.config), site.cluster.leading()
-    facts, tests = before_a_test(run), suite_tests(request.session.items)
-    sharing_tests, turns = judging_with(test, tests), turns_for(tests, facts)
-    node_names, rooms = site.nodes.names, site.layout.rooms
-    master, fit_of_node = manager.master, facts.fits(sharing_tests)
+    run = open_run(request.config)
+    manager = site.cluster.leading()
+    facts = before_a_test(run)
+    tests = suite_tests(request.session.items)
+    sharing_tests = judging_with(test, tests)
+    turns = turns_for(tests, facts)
+    node_names = site.nodes.names
+    rooms = site.layout.rooms
+    master = manager.master
+    fit_of_node = facts.fits(sharing_tests)
     ha_guests_by_node = manager.having(site.guests.sids)
 
     # Roles are defined by the CRM master, so another master can give this role to a better suited node.
@@ -319,7 +325,8 @@ def _once_per_event[Value](request: pytest.FixtureRequest, name: str, compute: C
 
 def _make_master(to: Nodes, request: pytest.FixtureRequest) -> str | None:
     """Make one of these nodes CRM master. Return why that was refused or failed; None if it worked."""
-    whole_run, in_event = open_run(request.config), happening(request) is not None
+    whole_run = open_run(request.config)
+    in_event = happening(request) is not None
     # the fixture run of a test that judges an event can only claim, and the event needs its victim first
     run: Scenario = whole_run.run(request.getfixturevalue("objectives")) if in_event else request.getfixturevalue("run")
     refused = None

@@ -25,7 +25,8 @@ class HtmlPage:
     """Hooks of pytest-html."""
 
     def __init__(self, config: pytest.Config, inventory: InventoryFile) -> None:
-        self._config, self._inventory = config, inventory
+        self._config = config
+        self._inventory = inventory
         self._own_page: str | None = config.getoption("htmlpath", None)
         """The user's ``--html``. Without it the run sets that option later."""
 
@@ -50,7 +51,8 @@ class HtmlPage:
             link = f'<a href="{path}">the run\'s report</a> (from the run folder: {link})'
         if (summary := self._config.stash.get(SUMMARY, None)) is not None:
             if summary.answer is not None and summary.answer.lead not in summary.sentence:
-                lead, limits = escape(summary.answer.lead), escape(summary.answer.limits)
+                lead = escape(summary.answer.lead)
+                limits = escape(summary.answer.limits)
                 prefix.append(f"<p><strong>{lead}</strong> {limits}</p>")
             lines = (escape(words.joined(f"{fact.label}: {fact.value}.", fact.note)) for fact in summary.scope)
             prefix.append(f"<p><strong>{escape(summary.headline)}</strong><br>{'<br>'.join(lines)}</p>")

@@ -65,8 +65,11 @@ class Outages:
     def now(self, run: Run, now: int) -> list[LiveOutage]:
         """Update the outages from the journal and the probes, and return the present test's. ``now`` is mono ns."""
         if run.journal.test != self._test:
-            self._test, self._outages, self._updated_at = run.journal.test, {}, now
-            self._lines, self._last_good = [], {}
+            self._test = run.journal.test
+            self._outages = {}
+            self._updated_at = now
+            self._lines = []
+            self._last_good = {}
         self._read_journal(run)
         for guest in (*run.site.guests, *run.site.without_ha):
             self._update_outage(run, guest, now)
@@ -86,7 +89,8 @@ class Outages:
     def _update_outage(self, run: Run, guest: Guest, now: int) -> None:
         """Begin or extend the guest's outage if it doesn't respond, and end the outage if it responds again."""
         responses = run.observer.guest_answers
-        outage, silent = self._outages.get(guest.sid), responses.silent(guest)
+        outage = self._outages.get(guest.sid)
+        silent = responses.silent(guest)
         if outage is None or outage.is_over:
             if silent:
                 objectives = Objectives(run.declared, function_of(self._test or "").removeprefix("test_"))
@@ -94,9 +98,11 @@ class Outages:
                 since = self._last_good.get(guest.sid, self._updated_at)
                 self._outages[guest.sid] = LiveOutage(_label(run, guest), rto, since, now)
         elif silent:
-            outage.until, outage.state = now, "down for"
+            outage.until = now
+            outage.state = "down for"
         elif (back_at := responses.good_since(guest)) is not None:
-            outage.until, outage.state = back_at, "was down for"
+            outage.until = back_at
+            outage.state = "was down for"
             if (judged_length := longest_outage(self._lines, guest.sid)) is not None:
                 outage.since = back_at - judged_length  # show the same length as the report will
         else:
@@ -137,7 +143,8 @@ def rows(outages: Sequence[LiveOutage], room: int) -> list[tuple[str, str]]:
         limit = "no HA" if outage.rto is None else f"RTO {length(outage.rto)}"
         colour = "green" if outage.is_over else "yellow"
         if outage.share > 1:
-            limit, colour = f"{limit}, EXCEEDED", "red"
+            limit = f"{limit}, EXCEEDED"
+            colour = "red"
         text = f"  {outage.guest:<{width}}  {f'{outage.state} {length(outage.seconds)}':<24}  {limit}"
         lines.append((text, colour))
     if (rest := ordered[len(shown) :]) and room > 0:

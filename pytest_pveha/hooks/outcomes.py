@@ -103,7 +103,8 @@ class Outcomes:
 
     def _ask_after_first_loss(self, run: Run, item: pytest.Item, nextitem: pytest.Item) -> None:
         """After the site's first loss of a node, ask the operator whether to go on, and stop the session if not."""
-        this, following = suite_test(item), suite_test(nextitem)
+        this = suite_test(item)
+        following = suite_test(nextitem)
         if self._has_asked_operator or this is None or following is None or following.declared is None:
             return
         same_event_follows = following.event is not None and following.event == this.event
@@ -125,7 +126,8 @@ class Outcomes:
     @pytest.hookimpl(wrapper=True, trylast=True)  # inside pytest's own wrappers, which must see every setup begin
     def pytest_runtest_setup(self, item: pytest.Item) -> Generator[None]:
         """Open the test in the journal; refuse a destructive one unless consent and readiness checks allow it."""
-        run, test = self._run, suite_test(item)
+        run = self._run
+        test = suite_test(item)
         if run is not None:
             # the last test's permission for direct changes ends here
             run.changes.declared = None
@@ -187,7 +189,8 @@ class Outcomes:
         """Plan the remaining tests on the live site, once a run. Journal the decisions, and correct the estimate."""
         if self._decisions is not None:
             return
-        self._decisions, items = {}, first.item.session.items
+        self._decisions = {}
+        items = first.item.session.items
         tests = suite_tests(items[items.index(first.item) :])
         try:
             self._decisions, estimate = foresee(run, tests, self.pace, keep_going=self._keeps_going(run))
@@ -230,7 +233,8 @@ class Outcomes:
 
         The tests that judge the same fault move with it.
         """
-        later, old_pin = _tests_after(test), test.pin
+        later = _tests_after(test)
+        old_pin = test.pin
         same_fault = judging_with(test, later)
         pin = next_emptied(same_fault, later, run.stage.not_emptied)
         if pin is None or run.over:
@@ -331,7 +335,8 @@ class Outcomes:
 
     def _seconds_away(self, run: Run, test: SuiteTest) -> float:
         """Return for how long production stays off the test's node: for all its tests, and for the trials there."""
-        node, staging = test.pin.node, run.asked.staging
+        node = test.pin.node
+        staging = run.asked.staging
         seconds_by_event: dict[str, float] = {}
         for each in (test, *_tests_after(test)):
             if each.pin.node == node and each.pin.emptied and self._runs(each):
@@ -367,7 +372,8 @@ class Outcomes:
                 why_by_guest |= {why.subject: why.text for why in reasons}
         self._cancelled.update(cancelled_tests)
         if cancelled_tests:
-            count, why = len(cancelled_tests), next(iter(cancelled_tests.values()))
+            count = len(cancelled_tests)
+            why = next(iter(cancelled_tests.values()))
             self._progress.prose(
                 f"  {count} later test{'s are' if count > 1 else ' is'} cancelled: {why.headline}", "red"
             )
@@ -378,7 +384,8 @@ class Outcomes:
     @pytest.hookimpl(tryfirst=True)
     def pytest_pyfunc_call(self, pyfuncitem: pytest.Function) -> None:
         """Fail a test whose event could not be played to its end, instead of calling it."""
-        run, test = self._run, suite_test(pyfuncitem)
+        run = self._run
+        test = suite_test(pyfuncitem)
         event = run.events.get(test.event or "") if run is not None and test is not None else None
         if event is not None and event.error is not None:
             raise event.error
@@ -386,7 +393,8 @@ class Outcomes:
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_call(self, item: pytest.Item) -> Generator[None]:
         """After the test's body heal and audit the site, close the test in the journal, and raise its verdict."""
-        run, test = self._run, suite_test(item)
+        run = self._run
+        test = suite_test(item)
         if run is None or test is None:
             return (yield)
         error: BaseException | None = None
@@ -436,7 +444,9 @@ class Outcomes:
         self, item: pytest.Item, call: pytest.CallInfo[None]
     ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
         """Close and judge a test whose setup failed, in one line without a traceback. Journal a failed teardown."""
-        run, test, excinfo = self._run, suite_test(item), call.excinfo
+        run = self._run
+        test = suite_test(item)
+        excinfo = call.excinfo
         if run is None or test is None or excinfo is None:
             return (yield)
         if call.when == "teardown":

@@ -138,7 +138,8 @@ class PinnedTests:
         Args:
             one_run: False if they are still to be distributed over several runs, so that they have no price yet.
         """
-        inventory, test_guests = self.inventory, self.staging.guests
+        inventory = self.inventory
+        test_guests = self.staging.guests
         # restores need no test guests, unless the acceptance record needs this run's trials
         if only_restores(tests, inventory.own_ids) and not self.completes_record:
             self.staging = Staging()
@@ -218,7 +219,8 @@ class PinnedTests:
         consent = self.inventory.model.consent
         if self._new_consent or consent is None or consent.max_downtime is None:
             return pins
-        planner, pace = Planner(self._config, self.inventory), read_pace(site, self.staging.guests)
+        planner = Planner(self._config, self.inventory)
+        pace = read_pace(site, self.staging.guests)
         facts = DecisionFacts(self.inventory, pins.known.history, pins.known.scene)  # as a run has it for its price
 
         def downtimes(tried: Pins) -> dict[str, int]:
@@ -244,7 +246,8 @@ class PinnedTests:
         try:
             turns.require_trials(self.staging)
             with studied(self.inventory, history, self.staging.guests) as (site, facts):
-                software, rebalances = due.read(site), held_settings.rebalances(site)
+                software = due.read(site)
+                rebalances = held_settings.rebalances(site)
                 self.turns = turns.decide(facts, software, update, needs.master_turns, new_consent=self._new_consent)
                 if update.renews:
                     possible = [test for test in tests if test not in left_out]

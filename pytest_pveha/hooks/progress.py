@@ -56,9 +56,13 @@ _MEASURE_PACE: Final = 60.0
 _GLANCE: Final = 5.0
 """In a log: seconds of the site's time between two counts of production, which may have thousands of guests."""
 
-ERASE_BELOW, _DOWN, _UP = "\x1b[J", "\x1bD", "\x1b[A"
-_SAVE_CURSOR, _RESTORE_CURSOR = "\x1b7", "\x1b8"
-_NO_WRAP, _WRAP = "\x1b[?7l", "\x1b[?7h"
+ERASE_BELOW = "\x1b[J"
+_DOWN = "\x1bD"
+_UP = "\x1b[A"
+_SAVE_CURSOR = "\x1b7"
+_RESTORE_CURSOR = "\x1b8"
+_NO_WRAP = "\x1b[?7l"
+_WRAP = "\x1b[?7h"
 
 _ERASE_LIVE_LINES: Final = f"\r{ERASE_BELOW}"
 
@@ -114,12 +118,16 @@ class Progress:
         """The events whose time is no longer ahead."""
         self._first_test_at: tuple[float, float] | None = None
         """When the first test began, in the site's time and in ours."""
-        self._waiting_for, self._printed_at = "", 0.0
+        self._waiting_for = ""
+        self._printed_at = 0.0
         """The wait that was printed last, and when."""
         self._status: RunStatus | None = None
-        self._activity, self._active_since = "", 0.0
+        self._activity = ""
+        self._active_since = 0.0
         """What the status line names, and since when, in the site's seconds."""
-        self._logged_faults, self._logged_down, self._counted_at = "", False, 0.0
+        self._logged_faults = ""
+        self._logged_down = False
+        self._counted_at = 0.0
         """What a log has last said of the faults and of production, and when production was last counted for it."""
         self._logged_steps: dict[str, bool] = {}
         self._wait: _Wait | None = None
@@ -144,7 +152,8 @@ class Progress:
         self._lines_read = 0
         self._rejections: list[Finding] = []
         """What the gate has found against the site so far."""
-        self._passed_checks, self._warned_checks = 0, 0
+        self._passed_checks = 0
+        self._warned_checks = 0
         self._shown_verdict = ""
         """The present test's verdict, once a terminal shows it."""
         self._headline = ""
@@ -158,7 +167,8 @@ class Progress:
 
     def expect(self, tests: Sequence[str], seconds: float) -> None:
         """Note the ids of the tests that will run, and how long all of them will take."""
-        self._tests, self._time_left.ahead = frozenset(tests), seconds
+        self._tests = frozenset(tests)
+        self._time_left.ahead = seconds
 
     def await_gate(self, notes: Iterable[str]) -> None:
         """Hold these notes and the passed readiness tests back, so that a rejection by the gate is the first news."""
@@ -166,7 +176,8 @@ class Progress:
 
     def tell_gate(self, lines: Sequence[Line]) -> None:
         """Print what rejects the site, if the journal has new results of the gate. ``lines`` are all lines so far."""
-        unread, self._lines_read = lines[self._lines_read :], len(lines)
+        unread = lines[self._lines_read :]
+        self._lines_read = len(lines)
         if not any(line.kind == GateLine.KIND for line in unread):
             return
         self._awaits_gate = False
@@ -174,7 +185,9 @@ class Progress:
         causes = causes_of("rejected", gate.findings) if gate else []
         if new_causes := [cause for cause in causes if cause not in self._rejections]:
             self._rejections += new_causes
-            title, self._held_title, self._held_notes = self._held_title, "", []
+            title = self._held_title
+            self._held_title = ""
+            self._held_notes = []
             for text in rejection_lines(new_causes):
                 self.prose(text, "red")
             self._held_title = title
@@ -213,15 +226,18 @@ class Progress:
             only_looks: it is a readiness test. A log shows its title only if it doesn't pass.
             event: the fault that several tests judge, if any. Its time is taken from the time left only once.
         """
-        self._only_looks, self._held_title = only_looks, ""
+        self._only_looks = only_looks
+        self._held_title = ""
         if not only_looks:
             self._sum_up_checks()
         if test not in self._uncounted:  # those don't apply to the site
             self._number += 1
-        self._present, self._title = test, title
+        self._present = test
+        self._title = title
         self._shown_verdict = self._headline = ""
         self._first_test_at = self._first_test_at or (now, self._real())
-        self._now, self._waiting_for = now, ""
+        self._now = now
+        self._waiting_for = ""
         self._time_left.begin(now, 0.0 if event in self._begun_events else expected, self._owed)
         if event is not None:
             self._begun_events.add(event)
@@ -244,7 +260,8 @@ class Progress:
             self._count_current_test()
         if self.verbose or (self._present_is_update and test.verdict == "accepted"):
             return
-        verdict, result = test.verdict, results.of_test(test)
+        verdict = test.verdict
+        result = results.of_test(test)
         warned = bool(test.warnings) and verdict != "rejected"
         if test.cause and (verdict == "rejected" or test.cause.code == RUN_ENDED.name):
             self._headline = test.cause.headline
@@ -275,7 +292,8 @@ class Progress:
     @contextlib.contextmanager
     def ending(self) -> Iterator[None]:
         """Show the run's last steps during the block, which follows the last test. No live lines remain after it."""
-        self._ended, self._title = True, ""
+        self._ended = True
+        self._title = ""
         self._time_left.ahead = 0.0
         self._time_left.begin(self._now, 0.0, self._owed)
         self._sum_up_checks()
@@ -293,16 +311,19 @@ class Progress:
         tests = "1 readiness test" if self._passed_checks == 1 else f"{self._passed_checks} readiness tests"
         warned = f", {self._warned_checks} with a warning" if self._warned_checks else ""
         self._held_notes.append(Styled(f"{results.PASSED:<{_WORD}}{tests}{warned}", "green"))
-        self._passed_checks, self._warned_checks = 0, 0
+        self._passed_checks = 0
+        self._warned_checks = 0
         if not self._awaits_gate:
             self._print_notes()
 
     def _print_notes(self) -> None:
-        notes, self._held_notes = self._held_notes, []
+        notes = self._held_notes
+        self._held_notes = []
         self.show(notes)
 
     def _print_held(self) -> None:
-        title, self._held_title = self._held_title, ""
+        title = self._held_title
+        self._held_title = ""
         self._print_notes()
         if title:
             self.line(title)
@@ -327,7 +348,8 @@ class Progress:
             with self._drawing:
                 self._status.read()
                 faults = self._status.faults
-            waiting_for, saw = self._status.labelled(waiting_for), self._status.labelled(saw)
+            waiting_for = self._status.labelled(waiting_for)
+            saw = self._status.labelled(saw)
         if faults:  # a test with a fault applies to the site, whatever the plan has said
             self._count_current_test()
         if self._can_redraw and not self.verbose:
@@ -386,7 +408,8 @@ class Progress:
 
     def _rows(self, wait: _Wait) -> list[Row]:
         """Return the present test or the run's last steps, the wait, the guests' outages, and the status line."""
-        now, status = wait.now + self._real() - wait.told_at, self._status
+        now = wait.now + self._real() - wait.told_at
+        status = self._status
         waits = [(f"  {wait.waiting_for}", "")] if wait.waiting_for else []
         if wait.saw:
             waits.append((f"  last seen: {wait.saw}", "light"))
@@ -404,9 +427,11 @@ class Progress:
 
     def _status_rows(self, status: RunStatus, now: float) -> list[Row]:
         """Return the status line. If the faults make it too long, they get their own line above it."""
-        activity, production = status.activity, status.production()
+        activity = status.activity
+        production = status.production()
         if activity != self._activity:
-            self._activity, self._active_since = activity, now
+            self._activity = activity
+            self._active_since = now
         age = length(max(0.0, now - self._active_since))
         rest = f", {age} | {production} | {'please wait' if self._is_ending else 'Ctrl-C stops'}"
         room = max(1, self._size.columns - 1 - len(rest))
@@ -430,8 +455,10 @@ class Progress:
         """Print each new step, and once a minute what has not changed."""
         if waiting_for == self._waiting_for and now - self._printed_at < REPEAT:
             return
-        self._waiting_for, self._printed_at = waiting_for, now
-        elapsed, expected = now - self._time_left.began, self._time_left.expected
+        self._waiting_for = waiting_for
+        self._printed_at = now
+        elapsed = now - self._time_left.began
+        expected = self._time_left.expected
         of = f" of about {expected / 60:.0f} min" if expected else ""
         self.line(f"  [{elapsed / 60:4.1f} min{of}] {waiting_for}{f': {saw}' if saw else ''}")
 
@@ -592,7 +619,8 @@ class Progress:
 
     def _write(self, act: Callable[[Any], None]) -> None:
         """Call ``act`` with pytest's reporter to print lasting lines. Repeat a question or the live lines below."""
-        question, wait = self._prompt, self._wait
+        question = self._prompt
+        wait = self._wait
         self.close_prompt(entered=False)
         self._print_held()
         self.clear()
@@ -609,7 +637,8 @@ class Progress:
             self._show(wait)
 
     def _uncaptured(self, act: Callable[[Any], None]) -> None:
-        reporter, capture = self._reporter, self._config.pluginmanager.get_plugin("capturemanager")
+        reporter = self._reporter
+        capture = self._config.pluginmanager.get_plugin("capturemanager")
         if reporter is None:
             return
         with contextlib.nullcontext() if capture is None else capture.global_and_fixture_disabled():
@@ -644,7 +673,8 @@ class Progress:
     @pytest.hookimpl(wrapper=True)
     def pytest_terminal_summary(self, terminalreporter: Any) -> Generator[None]:
         """Keep other plugins from announcing their files in the run's folder: the ending names its report."""
-        run, write_sep = self._config.stash.get(OPEN_RUN, None), terminalreporter.write_sep
+        run = self._config.stash.get(OPEN_RUN, None)
+        write_sep = terminalreporter.write_sep
         if run is None or self.verbose:
             return (yield)
 

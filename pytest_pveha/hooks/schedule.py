@@ -80,7 +80,8 @@ class Schedule:
             return self._without_crashes(selection)
         if not self._pinned.staging.guests:
             return selection
-        history, may_reorder = self._look.history, self._given.request.campaign is None
+        history = self._look.history
+        may_reorder = self._given.request.campaign is None
         with self._progress.busy("choosing the nodes, and planning the moves of production"):
             if self._given.inventory.updating:
                 kept, left_out = self._pinned.arrange_update(selection.tests, history, self._record_needs())
@@ -109,10 +110,12 @@ class Schedule:
 
     def _record_needs(self) -> RecordNeeds:
         """Return what the record needs of this update. A standing consent and its signature cover any later one too."""
-        request, inventory = self._given.request, self._given.inventory
+        request = self._given.request
+        inventory = self._given.inventory
         if not inventory.renewing:
             return RecordNeeds()
-        needs, consent = record_needs(self._look.status), inventory.model.consent
+        needs = record_needs(self._look.status)
+        consent = inventory.model.consent
         stays_standing = consent is not None and consent.purpose in OF_UPDATES and consent.window is not None
         is_for_approval = request.asks_for_consent or (request.only_plans and approval.needed(inventory))
         if (stays_standing or request.asks_for_standing) and is_for_approval:

@@ -232,7 +232,9 @@ class SelectedTests:
 
     def _replace_guests(self, items: list[pytest.Item], name: str, tests: list[SuiteTest], site: Targets) -> None:
         """Choose the guests of the test function ``name`` again with the site's answers, and swap the changed tests."""
-        function, needs, given = cast("pytest.Function", tests[0].item), tests[0].needs, self.given
+        function = cast("pytest.Function", tests[0].item)
+        needs = tests[0].needs
+        given = self.given
         unsuited: set[str] = set()
 
         def suits(sid: str) -> bool:

@@ -160,8 +160,11 @@ class RunSession:
     @pytest.hookimpl(wrapper=True)
     def pytest_runtestloop(self, session: pytest.Session) -> Generator[None, object, object]:
         """Before pytest's loop, refuse the session, print the plan, or open the run on the site."""
-        option, tests, inventory = session.config.option, suite_tests(session.items), self._inventory
-        is_planning, runs_tests = only_plans(session.config), not option.collectonly
+        option = session.config.option
+        tests = suite_tests(session.items)
+        inventory = self._inventory
+        is_planning = only_plans(session.config)
+        runs_tests = not option.collectonly
         collection_failed = session.testsfailed and not option.continue_on_collection_errors
         if inventory is not None:
             if runs_tests and (tests or self._why_no_guests):
@@ -249,10 +252,12 @@ class RunSession:
         """End the session if no consent is in force, instead of opening a run that would refuse each test."""
         if inventory.simulated or not asked.destructive:
             return
-        follows_record, consent = self._selected.preset.follows_record, inventory.model.consent
+        follows_record = self._selected.preset.follows_record
+        consent = inventory.model.consent
         if not follows_record and any(test.only_looks for test in tests):  # those were asked for, and need none
             return
-        steps, now = NextSteps(self._config, inventory, asked.purpose), LiveClock().utc()
+        steps = NextSteps(self._config, inventory, asked.purpose)
+        now = LiveClock().utc()
         if consent is None:
             why = f"{self._progress.path(inventory.path)} has no consent, so nothing may be broken on this cluster."
             self._refuse(inventory, why, "next: Read the plan, and have it approved:", f"  {steps.first_consent()}")
@@ -274,7 +279,8 @@ class RunSession:
             return
         if why := purpose_refusal(inventory, asked.purpose, asked.scope):
             refusal = f"{why}. {NextSteps(self._config, inventory, asked.purpose).ask_for_consent()}"
-            consent, advice = inventory.model.consent, []
+            consent = inventory.model.consent
+            advice = []
             if consent is not None and consent.purpose == QUICK and not inventory.updating:
                 advice.append(f"To keep to the present consent, select the tests only with --pveha-preset {QUICK}")
             self._refuse(inventory, refusal, *advice)
@@ -507,7 +513,8 @@ class RunSession:
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_sessionfinish(self, session: pytest.Session) -> Generator[None]:
         """Judge the run, let other plugins write their reports, and seal them all."""
-        run, run_folder = self._run, self._run_folder
+        run = self._run
+        run_folder = self._run_folder
         if self._plan_refused and session.exitstatus == pytest.ExitCode.OK:
             session.exitstatus = FAILED
         if run is None or run_folder is None:
@@ -542,7 +549,8 @@ class RunSession:
 
     def _conclude(self, session: pytest.Session, run: Run, verdict: Verdict, sealed: list[str]) -> None:
         """Write the acceptance record if one follows, send the notification, and print the summary."""
-        progress, estimate = self._progress, self._outcomes.estimate
+        progress = self._progress
+        estimate = self._outcomes.estimate
         record = None
         word = verdict.verdict
         gaps: list[str] = []
@@ -609,7 +617,8 @@ class RunSession:
         nights = 0
         if self._selected.preset.ends_with_record and not run.declared.updating:
             has_closed = (run.time_left or 0) < 0 and self._exit_reason == "finished"
-            tests, planned = suite_tests(session.items), self._outcomes.estimate.each
+            tests = suite_tests(session.items)
+            planned = self._outcomes.estimate.each
             nights = nights_left(verdict, tests, planned, has_closed=has_closed)
         outlook = partial(conclusion.outlook, self._progress, run, verdict, arguments, self._coming_record, nights)
         self._entries.add_verdict(read_verdict(verdict.to_json()))  # first, because the disk may be full

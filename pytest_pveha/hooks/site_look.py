@@ -77,7 +77,8 @@ class SiteLook:
         that renews the record, and for the readiness test that checks whether earlier faults were repeated in time. The
         stored runs suffice to choose whose turn it is.
         """
-        request, option = self._request, self._config.option
+        request = self._request
+        option = self._config.option
         if request.continued is not None or self._inventory.renewing:
             return True
         if request.only_plans:

@@ -122,7 +122,8 @@ class RunStatus:
 
     def production(self) -> Production:
         """Count the production guests. One that we have stopped is down until a probe shows that it responds."""
-        site, answers = self.run.site, self.run.observer.guest_answers
+        site = self.run.site
+        answers = self.run.observer.guest_answers
         guests = [guest for guest in (*site.guests, *site.without_ha) if not guest.test_guest]
         up = {guest.sid for guest in guests if answers.good_since(guest) is not None}
         down = {guest.sid for guest in guests if answers.silent(guest)}
@@ -152,7 +153,8 @@ class RunStatus:
 
     def _remaining_steps(self) -> dict[int, str]:
         """Return the steps that aren't done, by their place in the order."""
-        trials, changes = self.run.stage.trials, {change.type for change in self._changes.values()}
+        trials = self.run.stage.trials
+        changes = {change.type for change in self._changes.values()}
         faults = [_in_words(plan) for plan in self._active.values() if not _copied_guest(plan)]
         moved = self._changed_production(Moved)
         stopped = [sid for sid in self._changed_production(Stopped) if sid not in moved]

@@ -22,10 +22,12 @@ class TimeLeft:
     def __init__(self) -> None:
         self.ahead = 0.0
         """The estimate for the tests after the present one."""
-        self.began, self.expected = 0.0, 0.0
+        self.began = 0.0
+        self.expected = 0.0
         """When the present test began, and its estimate."""
         self._owed_at_first = 0.0
-        self._estimated, self._took = _TRUST, _TRUST
+        self._estimated = _TRUST
+        self._took = _TRUST
         """The sums for the finished tests."""
 
     def begin(self, now: float, expected: float, owed: float) -> None:
@@ -34,7 +36,9 @@ class TimeLeft:
         if self.expected and took > _NOT_RUN * self.expected:
             self._estimated += self.expected
             self._took += took
-        self.began, self.expected, self._owed_at_first = now, expected, owed
+        self.began = now
+        self.expected = expected
+        self._owed_at_first = owed
         self.ahead = max(0.0, self.ahead - expected)
 
     def seconds(self, now: float, owed: float) -> float:

@@ -47,7 +47,10 @@ class UpdateSession(Steering):
     def __init__(
         self, config: pytest.Config, progress: Progress, request: UpdateRequest, turns: Callable[[], Turns]
     ) -> None:
-        self._config, self._progress, self._request, self._turns = config, progress, request, turns
+        self._config = config
+        self._progress = progress
+        self._request = request
+        self._turns = turns
         self._tests: list[SuiteTest] = []
         self._present: SuiteTest | None = None
         self._steps: list[NodeSteps] = []
@@ -96,7 +99,8 @@ class UpdateSession(Steering):
 
     def when_ready(self) -> None:
         """Begin the update's record, and check that the user's command can reach each node."""
-        turns, site = self._turns(), self._rollout.run.site
+        turns = self._turns()
+        site = self._rollout.run.site
         self._rollout.inherit_rebalancing()
         self._rollout.begin(turns.current)
         command_check.require_usable([site.nodes[node] for node in turns.nodes])
@@ -165,7 +169,8 @@ class UpdateSession(Steering):
 
     def _go_on(self, test: SuiteTest) -> str:
         """Record the test's proof, and after a node's last test bring production back. Return why to stop, or empty."""
-        rollout, node = self._rollout, test.pin.node
+        rollout = self._rollout
+        node = test.pin.node
         if is_update(test):
             rollout.prove(node)
         elif name := _name_in_proof(test):
@@ -183,7 +188,8 @@ class UpdateSession(Steering):
         """Watch production on the first updated node before the others follow, as far as the window allows."""
         self._has_watched = True
         run = self._rollout.run
-        seconds, time_left = run.asked.staging.wait, run.time_left
+        seconds = run.asked.staging.wait
+        time_left = run.time_left
         if seconds and time_left is not None and time_left - _WINDOW_MARGIN < seconds:
             seconds = max(0.0, time_left - _WINDOW_MARGIN)
             self._window_is_over = True

@@ -124,7 +124,8 @@ class Boot:
         """Correct the earlier lines: the node booted with a wrong clock, which chrony has just set."""
         for event in self.events:
             event.at = min(now, event.at + by)
-        self.first, self.last = min(now, self.first + by), now
+        self.first = min(now, self.first + by)
+        self.last = now
 
     @property
     def has_start(self) -> bool:

@@ -63,7 +63,8 @@ def read_files(paths: Sequence[Path], now: float) -> NodeLogs:
     undated: list[str] = []
     cut_by_pager = 0
     for path in paths:
-        parser, parts_before = Parser(now), len(parts)
+        parser = Parser(now)
+        parts_before = len(parts)
         try:
             limit = _SizeLimit(path)
             for name, text in _texts(path):
@@ -103,7 +104,8 @@ def _texts(path: Path) -> Iterator[tuple[str, io.TextIOWrapper]]:
     """Yield the file's name and text, or those of each file in an archive."""
     with ExitStack() as stack:
         stream: Any = stack.enter_context(path.open("rb"))
-        head, zstd = stream.peek(8), None
+        head = stream.peek(8)
+        zstd = None
         if head.startswith(b"LPKSHHRH"):
             raise UsageError(f"{path}: is journald's own file; export it: journalctl --file FILE -o json > NODE.json")
         if head.startswith(b"PK\x03\x04"):

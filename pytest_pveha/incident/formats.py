@@ -97,7 +97,8 @@ class Parser:
             if short := _SHORT.match(line) or _from_dmesg(line):
                 if entry := self._short_entry(line, short, marked_boot):
                     yield entry
-                    last, marked_boot = entry, None
+                    last = entry
+                    marked_boot = None
             elif self._unfinished_json or line[:_CONTINUED].lstrip(_BETWEEN).startswith("{"):
                 yield from self._json(line)
             elif mark := _MARK.match(line):
@@ -110,7 +111,8 @@ class Parser:
             yield LogEntry(last.at, last.host, boot="", marked=False, unit=MARK, text=sign_of_later_boot)
         if self._unfinished_json:
             self.unread += 1
-        self._unfinished_json, self._earlier_boot = [], ""
+        self._unfinished_json = []
+        self._earlier_boot = ""
 
     def _short_entry(self, line: str, short: re.Match[str], marked_boot: str | None) -> LogEntry | None:
         """Return the entry of a line in journalctl's short format; None if it continues a message, or can't be read.
@@ -143,13 +145,15 @@ class Parser:
         self.unread += 1
         if self.unread > _MOST_SEARCHED:
             return
-        unit, text = "kernel", line[:_SEARCHED].strip()
+        unit = "kernel"
+        text = line[:_SEARCHED].strip()
         if "journalctl" in text:
             chosen = _EARLIER_BOOT.search(text)
             self._earlier_boot = f"-b {chosen[1]}" if chosen else ""
             return
         if (writer := _WRITER.search(f" {text}")) and writer[1] in UNITS:
-            unit, text = writer[1], text[writer.end() - 1 :]
+            unit = writer[1]
+            text = text[writer.end() - 1 :]
         if known := recognise(unit, UPTIME.sub("", text, count=1)):
             self.without_date.setdefault(known.kind, known.text)
         elif unit == "kernel":  # it names no program that we know
@@ -179,11 +183,13 @@ class Parser:
         if self._unfinished_json and (
             line.startswith("{") or len(self._unfinished_json) > LONGEST or len(self._unfinished_json[0]) > LONGEST
         ):
-            self._unfinished_json, self.unread = [], self.unread + 1
+            self._unfinished_json = []
+            self.unread = self.unread + 1
         self._unfinished_json.append(line)
         if "}" not in line and len(line) < LONGEST:
             return
-        text, self._unfinished_json = "".join(self._unfinished_json), []
+        text = "".join(self._unfinished_json)
+        self._unfinished_json = []
         while text := text.lstrip(_BETWEEN):
             try:
                 fields, end = _DECODE(text)

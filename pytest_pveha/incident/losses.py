@@ -105,7 +105,8 @@ def losses(members: Members) -> list[NodeLoss]:
     """
     found: list[NodeLoss] = []
     for node in members.nodes:
-        boots, absences = members.journals.boots.get(node, []), members.absences[node]
+        boots = members.journals.boots.get(node, [])
+        absences = members.absences[node]
         boot_ends = [
             loss
             for boot, next_boot in zip_longest(boots, boots[1:])
@@ -150,7 +151,8 @@ def _absent(members: Members, absences: Sequence[Absence]) -> NodeLoss:
     Its kind is ``cut-off`` if the node ran on without quorum, ``left`` if its corosync was stopped cleanly, and
     otherwise ``unknown``.
     """
-    node, began = absences[0].node, _agreed(absences)
+    node = absences[0].node
+    began = _agreed(absences)
     back = min(absence.until for absence in absences)
     boots = members.journals.boots.get(node, [])
     boot = next((boot for boot in reversed(boots) if boot.first <= began.high), None)

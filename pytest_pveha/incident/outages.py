@@ -167,7 +167,8 @@ def _other_troubles(
     members: Members, node_losses: list[NodeLoss], outages: Sequence[PastOutage], since: float
 ) -> list[LoggedTrouble]:
     """Return the troubles that these outages neither quote nor explain."""
-    quoted_lines, down = [], []
+    quoted_lines = []
+    down = []
     for outage in outages:
         quoted_lines += [step.line for step in (*outage.before, *outage.chain)]
         down += outage.guests
@@ -247,7 +248,9 @@ def _chain(members: Members, group: Sequence[NodeLoss], restarts: Sequence[Resta
 
 def _steps(members: Members, loss: NodeLoss, lost: set[str]) -> Iterator[OutageStep]:
     """Yield the steps of one loss, from its cause to the next boot. ``lost`` has all nodes of the outage."""
-    node, boot, begin = loss.node, loss.boot, _earliest_begin(loss.began)
+    node = loss.node
+    boot = loss.boot
+    begin = _earliest_begin(loss.began)
     end = min(loss.back + SLACK, loss.booted, begin + LONGEST_TASK)
     if loss.cause and loss.cause.line.at < loss.booted:
         yield _as_step(loss.cause.line)

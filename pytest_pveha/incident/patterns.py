@@ -22,7 +22,10 @@ MARK = "journalctl"
 UPTIME = re.compile(r"\s*\[ *[0-9]+\.[0-9]+\] ")
 """What rsyslog and dmesg put before the kernel's text."""
 
-_RING, _CRM, _LRM, _MUX = ("corosync",), ("pve-ha-crm",), ("pve-ha-lrm",), ("watchdog-mux",)
+_RING = ("corosync",)
+_CRM = ("pve-ha-crm",)
+_LRM = ("pve-ha-lrm",)
+_MUX = ("watchdog-mux",)
 _WORKERS = ("pve-ha-lrm", "pve-guests", "pvedaemon", "pvescheduler", "pvesh", "pvenode", "qm", "pct", "vzdump")
 _IDS = r"((?: [0-9]{1,10})+)"
 _GUEST = r"((?:vm|ct):[0-9]{1,9})"
@@ -32,7 +35,8 @@ _BUSY = "|".join(
     name for name, kind in tasks.TYPES.items() if kind.busy and name not in (tasks.START_ALL, tasks.STOP_ALL)
 )
 _TASK = r"task UPID:[^:]+:(?:[0-9A-F]+:){3}"
-_UPS, _KERNEL = ("nut-monitor", "upsmon", "apcupsd"), ("kernel",)
+_UPS = ("nut-monitor", "upsmon", "apcupsd")
+_KERNEL = ("kernel",)
 _QEMU = r"(?:kvm|qemu-system-\w+|CPU [0-9]+/KVM)"
 _FAULT = r"\[[0-9]+\]:? (?:segfault at|trap |general protection fault)"
 _RESET = r"^x86/amd: Previous system reset reason "

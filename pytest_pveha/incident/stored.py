@@ -79,7 +79,8 @@ def keep(result: Incident, evidence: ResultFiles) -> list[str]:
 
 def _unused_folder(parent: Path, name: str) -> Path:
     """Return the first of NAME, NAME-2, NAME-3 and so on that doesn't exist."""
-    folder, number = parent / name, 1
+    folder = parent / name
+    number = 1
     while folder.exists():
         number += 1
         folder = parent / f"{name}-{number}"

@@ -205,7 +205,8 @@ def brief(result: Incident) -> Iterator[str]:
     """Yield a line for each node that was briefly out of the cluster, with the latest times and durations."""
     for node in sorted({loss.node for loss in result.brief}):
         own = [loss for loss in result.brief if loss.node == node]
-        day, shown = None, []
+        day = None
+        shown = []
         for loss in own[-_MOST_BRIEF:]:
             shown.append(f"{moment(loss.began.high, day)} ({length(max(0, loss.back - loss.began.high))})")
             day = loss.began.high

@@ -50,7 +50,8 @@ def split(text: str) -> list[str]:
 def side_by_side(number: int, now: str, better: str) -> str:
     """Return the line as it is and below it as it should be; empty if the difference may be a secret."""
     keyed = _KEYED.search(better) is not None  # else it may be a part of a key or a password over several lines
-    now, better = _without_secrets(now, keyed=keyed), _without_secrets(better, keyed=keyed)
+    now = _without_secrets(now, keyed=keyed)
+    better = _without_secrets(better, keyed=keyed)
     if now == better:
         return ""
     return f"\n{number:>9} | {now}\n    write | {better}"

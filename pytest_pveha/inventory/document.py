@@ -288,7 +288,8 @@ def _likely_cause(error: YAMLError, document: Document, line: int) -> InventoryF
     has_odd_character = any(slip.spoils or slip.line == line for slip in slips(document.written))
     if not has_odd_character and (correction := reindented(document.written, line)) is not None:
         return corrected(correction)
-    context, opened = getattr(error, "context", None), getattr(error, "context_mark", None)
+    context = getattr(error, "context", None)
+    opened = getattr(error, "context_mark", None)
     if opened is not None and "quoted scalar" in str(context):
         return InventoryFinding((), "a quote that opens here is never closed", opened.line + 1)
     # without the mark's snippet, because the line may contain a secret
@@ -371,11 +372,13 @@ class _Walk:
             return
         self._check_limits(node, where, depth)
         # collect the merged block's lines apart, so that they don't replace those of this block's own keys
-        own_lines, self._document.lines = self._document.lines, {}
+        own_lines = self._document.lines
+        self._document.lines = {}
         try:
             merged_values = self.mapping(node, where, depth + 1)
         finally:
-            merged_lines, self._document.lines = self._document.lines, own_lines
+            merged_lines = self._document.lines
+            self._document.lines = own_lines
         # ``place[len(where)]`` is the key of this block below which that line belongs
         own_lines.update({place: line for place, line in merged_lines.items() if place[len(where)] not in key_lines})
         for key, value in merged_values.items():
@@ -399,7 +402,8 @@ class _Walk:
                     items.append(item_value)
             return tuple(items)
         if isinstance(node, ScalarNode):
-            begin, end = node.start_mark.index, node.end_mark.index
+            begin = node.start_mark.index
+            end = node.end_mark.index
             is_plain_text = tag == f"{_TAG}str" and not node.style
             if is_plain_text and (rest := _NUMBER_AFTER_TEXT.match(self._document.text, end)):
                 self._document.places.setdefault(where, (begin, rest.end()))

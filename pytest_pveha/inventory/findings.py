@@ -48,7 +48,9 @@ def _has_errors_inside(place: tuple[int | str, ...], details: list[ErrorDetails]
 
 def _misplaced(where: Where, models: _Models, document: Document) -> InventoryFinding | None:
     """Return a finding if the unknown key is only indented wrongly: it fits the block above it, or an outer one."""
-    key, parent, line = str(where[-1]), where[:-1], document.lines.get(where, 0)
+    key = str(where[-1])
+    parent = where[:-1]
+    line = document.lines.get(where, 0)
     text = document.text_of(line)
     if not text.lstrip().startswith(key):  # between braces, or from an alias
         return None

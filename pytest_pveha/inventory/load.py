@@ -94,7 +94,8 @@ class InventoryFile:
 
     def with_found(self, found: Found | None) -> InventoryFile:
         """Return the site with its rules applied to these guests."""
-        written, corrected = self.written, self.consent_guests.corrected
+        written = self.written
+        corrected = self.consent_guests.corrected
         if not self._has_rules and not corrected:
             return self
         model = applied(with_corrected_entries(written, corrected), found or {})

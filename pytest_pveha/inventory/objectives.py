@@ -52,12 +52,15 @@ def drills(inventory: InventoryFile) -> dict[str, str]:
     """
     if inventory.sealed_drills is not None:
         return dict(inventory.sealed_drills)
-    standby, backup = inventory.model.standby, inventory.model.backup
+    standby = inventory.model.standby
+    backup = inventory.model.backup
     if standby is None or backup is None or (restore := backup.restore) is None:
         return {}
-    checksums, ranks = {}, standby.ranks(inventory.model.objectives)
+    checksums = {}
+    ranks = standby.ranks(inventory.model.objectives)
     for sid, guest in standby.guests.items():
-        source, command = guest.storage or backup.storage, restore.of(sid).command
+        source = guest.storage or backup.storage
+        command = restore.of(sid).command
         waits_for = sorted(other for other in ranks if ranks[other] <= ranks[sid])
         settings = [guest.name, source, restore.storage, restore.node, command, standby.by_operator, waits_for]
         checksums[sid] = sha256(json.dumps(settings).encode()).hexdigest()[:4]

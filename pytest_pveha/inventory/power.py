@@ -39,11 +39,15 @@ def controls(inventory: Inventory) -> dict[str, Controls]:
 
     A simulated node has a BMC unless the simulator says that it is absent, or the node names only other controls.
     """
-    simulator, by_node = inventory.simulator, {}
+    simulator = inventory.simulator
+    by_node = {}
     for name, node in inventory.nodes.items():
-        bmc, pdu, operator = node.bmc is not None, node.pdu is not None, node.operator is not None
+        bmc = node.bmc is not None
+        pdu = node.pdu is not None
+        operator = node.operator is not None
         if simulator is not None:
             bmc = bmc or not (pdu or operator or simulated_bmc(simulator, name).state == "absent")
-            pdu, operator = pdu or simulates_pdu(simulator, name), operator or simulator.operator is not None
+            pdu = pdu or simulates_pdu(simulator, name)
+            operator = operator or simulator.operator is not None
         by_node[name] = Controls(bmc, pdu, operator)
     return by_node

@@ -111,7 +111,8 @@ def _bmcs(inventory: Inventory) -> Iterator[tuple[str, Bmc]]:
 
 def known_names(inventory: Inventory) -> Iterator[InventoryFinding]:
     """Every named node, guest and tier exists."""
-    nodes, guests = list(inventory.nodes), [guest.id for guest in inventory.guests]
+    nodes = list(inventory.nodes)
+    guests = [guest.id for guest in inventory.guests]
     tiers = list(inventory.objectives.tiers)
     for index, guest in enumerate(inventory.guests):
         yield from _if_unknown(("guests", index, "tier"), guest.tier or None, tiers, "tier", "objectives.tiers")
@@ -138,7 +139,8 @@ def known_names(inventory: Inventory) -> Iterator[InventoryFinding]:
 
 def _names_in_backup(inventory: Inventory) -> Iterator[InventoryFinding]:
     """Yield a finding for each tier, node and guest in the block ``backup`` that doesn't exist."""
-    backup, tiers = inventory.backup, list(inventory.objectives.tiers)
+    backup = inventory.backup
+    tiers = list(inventory.objectives.tiers)
     if not backup:
         return
     for index, tier in enumerate(backup.tiers):
@@ -162,7 +164,8 @@ def _names_in_backup(inventory: Inventory) -> Iterator[InventoryFinding]:
 
 def _names_in_simulator(inventory: Inventory, simulator: Simulator) -> Iterator[InventoryFinding]:
     """Yield a finding for each name in the block ``simulator`` that doesn't exist."""
-    nodes, guests = list(inventory.nodes), [guest.id for guest in inventory.guests]
+    nodes = list(inventory.nodes)
+    guests = [guest.id for guest in inventory.guests]
     for index, simulated in enumerate(simulator.guests):
         yield from _if_unknown(("simulator", "guests", index, "node"), simulated.node, nodes, "node", "nodes")
     yield from _simulated_storages(simulator, nodes, guests)
@@ -342,7 +345,8 @@ def backup_server_is_known(inventory: Inventory) -> Iterator[InventoryFinding]:
 def storages_can_fail_over(inventory: Inventory) -> Iterator[InventoryFinding]:
     """A storage is failed over either by commands or by an operator."""
     for name, storage in inventory.storages.items():
-        how, where = storage.failover, ("storages", name, "failover")
+        how = storage.failover
+        where = ("storages", name, "failover")
         if how is not None and how.operator is None and how.command is None:
             yield InventoryFinding(where, "names nobody who does it; expected command or operator")
         elif how is not None and how.operator is not None and (how.command or how.back):
@@ -355,7 +359,8 @@ def alerts_can_be_read(inventory: Inventory) -> Iterator[InventoryFinding]:
         yield InventoryFinding(
             ("site", "notify_verdict"), "is true, but site.notify is missing; expected a command there"
         )
-    block, within = inventory.alerts, inventory.objectives.alert_within
+    block = inventory.alerts
+    within = inventory.objectives.alert_within
     if block is None:
         if within is not None:
             what = "is set, but the block alerts is missing; expected alerts.alertmanager or alerts.command"
@@ -524,7 +529,8 @@ def consent_holds_together(inventory: Inventory) -> Iterator[InventoryFinding]:
             f"{shown(consent.approval.file.name)} does not end in .approval; "
             "expected the file that pveha approve wrote beside the plan",
         )
-    nodes, guests = list(inventory.nodes), [guest.id for guest in inventory.guests]
+    nodes = list(inventory.nodes)
+    guests = [guest.id for guest in inventory.guests]
     for index, target in enumerate(consent.targets):
         if target == "all" and len(consent.targets) > 1:
             yield InventoryFinding(

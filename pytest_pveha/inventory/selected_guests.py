@@ -128,7 +128,8 @@ def _guests(written: Inventory, block: FindGuests, found: Found) -> Iterator[Gue
 
     A service keeps all its members, because its promise depends on them.
     """
-    members, entries = _members(written), listed(written, found)
+    members = _members(written)
+    entries = listed(written, found)
     for entry in entries:
         guest = found.get(entry.id, _UNSEEN)
         if guest.in_use or entry.id in members:  # in use: neither off nor retired

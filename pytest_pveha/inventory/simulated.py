@@ -448,7 +448,8 @@ def _guests_spec(inventory: Inventory, simulator: Simulator) -> list[dict[str, A
     declared = {guest.id: guest for guest in inventory.guests}
     guests = []
     for index, sid in enumerate(dict.fromkeys([*declared, *simulated_by_id])):
-        simulated, guest = simulated_by_id.get(sid) or SimulatedGuest(id=sid), declared.get(sid)
+        simulated = simulated_by_id.get(sid) or SimulatedGuest(id=sid)
+        guest = declared.get(sid)
         preferred = guest.preferred_node if guest else None
         node = simulated.node or preferred or nodes[index % len(nodes)]
         guests.append(_guest_spec(inventory, simulator, simulated, guest, node))

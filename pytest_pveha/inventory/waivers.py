@@ -11,7 +11,8 @@ from pytest_pveha.terms.pytest_ids import PACKAGE, without_target
 
 def waives(waiver: Waiver, test: str) -> bool:
     """Return whether the waiver names that test, with or without the target in brackets."""
-    test, name = test.removeprefix(PACKAGE), waiver.test.removeprefix(PACKAGE)
+    test = test.removeprefix(PACKAGE)
+    name = waiver.test.removeprefix(PACKAGE)
     return name in (test, without_target(test))
 
 

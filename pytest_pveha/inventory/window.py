@@ -96,7 +96,8 @@ class Window(Block):
             return None
         last_day = day if self.closes > self.opens else day + _DAY
         # if a change to or from summer time makes a time ambiguous, the shorter window counts
-        begin, end = max(self._utc_moments(day, self.opens)), min(self._utc_moments(last_day, self.closes))
+        begin = max(self._utc_moments(day, self.opens))
+        end = min(self._utc_moments(last_day, self.closes))
         return begin, max(begin, end)
 
     def _utc_moments(self, day: date, clock: str) -> list[datetime]:

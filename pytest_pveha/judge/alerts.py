@@ -156,7 +156,10 @@ class _AlertsOfFault:
         """Return whether an alert came in time. The first new alert counts that certainly is about the target."""
         new = [alert for alert in self._monitoring.alerts.values() if self._is_new(alert)]
         first_alert = next((alert for alert in new if self._is_about_target(alert) and not self._doubt(alert)), None)
-        earliest, latest, when_in_words, was_in_time = None, None, "", False
+        earliest = None
+        latest = None
+        when_in_words = ""
+        was_in_time = False
         if first_alert is not None:
             earliest, latest = self._seconds_after_fault(first_alert)
             when_in_words = f"alert after {length((earliest + latest) / 2)}"
@@ -263,7 +266,8 @@ class _AlertsOfFault:
         An alert about upkeep is for the fault only if the inventory lists the fault's alerts. One that names the
         fault's node and something else, but not its storage, is taken to be about another storage.
         """
-        target, named = self._target, set(alert.subjects)
+        target = self._target
+        named = set(alert.subjects)
         if UPKEEP in alert.topics and not target.alerts:
             return "space, load or chores"
         if target.topic != "storage" or not named.isdisjoint(target.subjects):

@@ -62,7 +62,8 @@ class BlindSpots:
 
         corrected = {}
         for probe, recorded in self.runs.items():
-            subject, streaks = recorded[0].subject, list(recorded)
+            subject = recorded[0].subject
+            streaks = list(recorded)
             if not subject.startswith("node:"):
                 streaks = _unknown_during(streaks, offline, NO_NETWORK)
             if self._kind(probe) in THROUGH_ITS_NODE:
@@ -148,7 +149,8 @@ class BlindSpots:
             later_starts = [seen.high for seen in changes if seen.old == "gone" and seen.high > start.high]
             process_ended = min([self._ended_by(start, node), *later_starts])
             for begin, end in self._out_of_reach(node, process_ended):
-                since, until = max(begin, start.low), min(end, process_ended)
+                since = max(begin, start.low)
+                until = min(end, process_ended)
                 if since < until:
                     yield since, until
 
@@ -177,7 +179,8 @@ class BlindSpots:
         end = next((seen for seen in self.seen[start.what] if seen.new == "gone" and seen.high >= start.high), None)
         if end is None:  # its end was never seen, so it lived until we last read the node's processes
             readings = [streak.last for streak in self.runs.get(f"processes:{node}", ()) if streak.answer == "good"]
-            lived_until, ended = max(readings, default=start.high), NEVER
+            lived_until = max(readings, default=start.high)
+            ended = NEVER
         else:
             lived_until, ended = end.span
             boots = self.seen.get(f"boots/{node}", ())
@@ -227,7 +230,8 @@ def _unknown_between(streak: Samples, begin: int, end: int, why: str) -> list[Sa
     if streak.answer != "bad" or streak.last_end <= begin or streak.first >= end:
         return [streak]
     question_time = max(streak.first_end - streak.first, streak.last_end - streak.last)
-    before, after = [], []
+    before = []
+    after = []
     unknown = replace(streak, answer="unknown", saw=why, first_out=None)
 
     if streak.first_end <= begin:  # the questions before the span stay bad

@@ -245,7 +245,8 @@ def _result(classic: Classic, tests: Sequence[JudgedTest]) -> ClassicOutcome:
         caveats = _caveats(classic, counted, own_tests)
         note = in_words(caveats)
     else:
-        caveats, note = (), worst.reason
+        caveats = ()
+        note = worst.reason
     claim = _main_claim(classic, main_tests)
     return ClassicOutcome(classic, _about_its_fault(worst), tuple(counted), claim, note, caveats)
 

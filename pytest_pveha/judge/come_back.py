@@ -81,7 +81,8 @@ class ComingBack:
         doubts = _doubts(facts, tests, facts.outlook.guests)
         recovered_on = _recovered_on(tests)
         for sid, guest in facts.outlook.guests.items():
-            boot, doubt = times.boots.get(sid), doubts.get(sid, "")
+            boot = times.boots.get(sid)
+            doubt = doubts.get(sid, "")
             if boot is not None and changed_settings(boot.settings, guest.settings):
                 boot = None  # it was measured with other hardware
             came_back = recovered_on.get(sid, set()).issuperset(guest.nodes)
@@ -114,6 +115,7 @@ class ComingBack:
         rows = [answer.row() for answer in self._answers]
         if (outlook := self._outlook) and outlook.guest_memory is not None:
             networks = self._networks or None
-            memory, on_each_node = outlook.guest_memory, outlook.memory_on_each_node
+            memory = outlook.guest_memory
+            on_each_node = outlook.memory_on_each_node
             return ComeBack(self._times.failovers, rows, memory, outlook.shortest_rto, networks, on_each_node)
         return ComeBack(self._times.failovers, rows) if rows else None

@@ -54,7 +54,8 @@ def death_of(test: TestFacts, node: str, *, by_api: bool = True) -> Death:
     if not boots:
         raise Inconclusive(f"{node} was not seen to be reset: no new boot id was read there")
     boot = min(boots, key=lambda seen: seen.high)
-    lived_until, booted_by = max(begin, boot.low), boot.high
+    lived_until = max(begin, boot.low)
+    booted_by = boot.high
 
     silences = _silences(test, node)
     if by_api:
@@ -102,7 +103,8 @@ def _api_silences(test: TestFacts, probe: str, begin: int) -> list[_Silence]:
     previous_streak: Samples | None = None
     for answer, group in groupby(known(test.sampled(probe)), key=lambda streak: streak.answer):
         streaks = list(group)
-        first, last = streaks[0], streaks[-1]
+        first = streaks[0]
+        last = streaks[-1]
         if answer == "bad":
             low = begin if previous_streak is None else previous_streak.last
             # by when the node was surely silent

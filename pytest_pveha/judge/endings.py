@@ -135,7 +135,8 @@ def _broke_something(test: TestFacts) -> bool:
 
 def _of_close(test: TestFacts, close: TestClose) -> list[Finding]:
     """Return the findings of a test's end: those that its error carries, or else one for the error's class."""
-    outcome, error = close.outcome, close.error or ""
+    outcome = close.outcome
+    error = close.error or ""
     message = _skipped_as("not proven", close) or close.reason or "no reason was given"
     # before a fault, SiteDirty only refuses to begin; after one, this test has left the site dirty
     if error == "SiteDirty" and _broke_something(test):

@@ -55,9 +55,11 @@ MARKED_OUT: Final = define(
 def explained(test: TestFacts, finding: Finding) -> Finding:
     """Reword a finding about a lost node or guest if a site's own fault there promised not to reset the node."""
     if finding.code == "other-node-lost":
-        node, what = finding.subject, "dropped out of the cluster"
+        node = finding.subject
+        what = "dropped out of the cluster"
     elif finding.code == "bystander-down":
-        node, what = str(finding.fields.get("node")), "went down"
+        node = str(finding.fields.get("node"))
+        what = "went down"
     else:
         return finding
     for fault in test.faults:

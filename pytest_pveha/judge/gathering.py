@@ -202,7 +202,8 @@ def _add_run_line(facts: RunFacts, line: Line, data: LineData) -> None:
         case RunOpen():
             facts.open = facts.open or data
         case RunClose():
-            facts.close, facts.closing = data, line
+            facts.close = data
+            facts.closing = line
         case SnapshotLine(as_="left"):
             facts.left = data
         case SnapshotLine(as_="found"):

@@ -93,7 +93,8 @@ def moves(test: TestFacts, sid: str, states: Sequence[str] = MOVING) -> list[Spa
     spans: list[Span] = []
     moving_since: int | None = None
     for seen in changes(test, f"service/{sid}"):
-        old, new = Placement.of(seen.old), Placement.of(seen.new)
+        old = Placement.of(seen.old)
+        new = Placement.of(seen.new)
         if new.state in states:
             if moving_since is None:
                 moving_since = seen.low
@@ -160,7 +161,8 @@ def departures(test: TestFacts, sid: str) -> int:
     """Return how often HA took the guest off a node on which it had run."""
     count = 0
     for seen in test.told(f"service/{sid}"):
-        source, target = Placement.of(seen.old).node, Placement.of(seen.new).node
+        source = Placement.of(seen.old).node
+        target = Placement.of(seen.new).node
         if seen.old and source != target and test.told(seen_name("runs", sid, source)):
             count += 1
     return count
@@ -285,7 +287,8 @@ def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
         kind = _kind_in_words(test, probe)
         # ``NOTICED`` is those five seconds, and ``LASTING`` the ten
         unbroken = [outage.surely for outage in outages_of(test, probe) if outage.low >= NOTICED]
-        long, brief = [], []
+        long = []
+        brief = []
         for silence in _unexplained_silences(test, sid, probe):
             span = silence.surely
             if surely_down(test, probe, silence) >= LASTING or touches(span, unbroken):

@@ -245,11 +245,13 @@ def probed_outages(test: TestFacts, sid: str) -> list[Downtime]:
     of_networks = [outage for network in watched_networks(test, sid) for outage in outages_of(test, network.probe)]
     merged: list[Downtime] = []
     for outage in sorted(own + of_networks, key=lambda outage: outage.start_high):
-        spell, low = outage.period, outage.low
+        spell = outage.period
+        low = outage.low
         began_within_previous = merged and outage.start_high < merged[-1].spell.end[1]
         if began_within_previous:
             earlier = merged.pop()
-            spell, low = earlier.spell.joined(spell), max(earlier.low, low)
+            spell = earlier.spell.joined(spell)
+            low = max(earlier.low, low)
         first_moment, last_moment = spell.possibly
         has_both_ends = first_moment and last_moment < NEVER  # an unseen begin is 0, and an unseen end ``NEVER``
         is_its_own = not of_networks or touches(spell.possibly, [one.period.possibly for one in own])
@@ -288,7 +290,8 @@ def _gaps_between_processes(test: TestFacts, sid: str) -> Iterator[ValuePeriod]:
         if not stay.has_ended:
             continue
         if following is None:
-            start_low, start_high = _last_sight(test), NEVER
+            start_low = _last_sight(test)
+            start_high = NEVER
         else:
             start_low, start_high = following.begin
         end_low, end_high = stay.end

@@ -95,7 +95,8 @@ def _count_stops(
     facts: RunFacts, sid: str, running: Sequence[tuple[TestFacts, set[str]]]
 ) -> tuple[Counter[str], Counter[str]]:
     """Count the ends of the guest's processes by their kind: all of them, and those that other people caused."""
-    stops, by_others = Counter[str](), Counter[str]()
+    stops = Counter[str]()
+    by_others = Counter[str]()
     for test, sids in running:
         if test.stood_still:  # whole stops may hide in that time
             stops[UNKNOWN] += 1
@@ -190,7 +191,8 @@ def _how_it_ended(test: TestFacts, sid: str, node: str, stay: ValuePeriod, next_
         return RESTART
 
     if next_start and _is_one_migration(test, sid, stay.end, next_start):
-        (_, ended_by), (earliest_start, _) = stay.end, next_start
+        (_, ended_by) = stay.end
+        (earliest_start, _) = next_start
         # in a live migration the two processes overlap; starts are only known to ``_AGE_ERROR``
         was_without_process = earliest_start > ended_by + _AGE_ERROR
         return UNKNOWN if was_without_process or _migrated_from_elsewhere(test, sid, node, stay) else MIGRATION

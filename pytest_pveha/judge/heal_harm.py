@@ -86,7 +86,8 @@ def _nodes_in_turn(sid: str, of_the_run: Sequence[Line], of_heals: Sequence[Line
         at_home = Placement("started", _first_node(sid, of_the_run))
         first_looks = len(list(takewhile(lambda place: place == at_home, places)))
         return nodes[first_looks:]
-    params, at_crash = move.params or {}, _node_at_crash(sid, of_the_run)
+    params = move.params or {}
+    at_crash = _node_at_crash(sid, of_the_run)
     if places and places[0].state in _MOVING and at_crash not in ("", nodes[0]):
         nodes = nodes[1:]  # HA names the source for a round longer, and the run has counted that move
     if not nodes and _told(of_heals, f"responds/{sid}"):  # the heal has watched it on its way home

@@ -59,7 +59,8 @@ def number(value: float) -> str:
 
 def between(low_ns: int, high_ns: int) -> Measured:
     """Return a duration in seconds between these bounds in nanoseconds; its value is their middle."""
-    low, high = seconds_down(low_ns), seconds_up(high_ns)
+    low = seconds_down(low_ns)
+    high = seconds_up(high_ns)
     return Measured(min(high, max(low, seconds_down((low_ns + high_ns) // 2))), low, high, "s")
 
 

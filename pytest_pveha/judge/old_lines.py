@@ -56,14 +56,16 @@ def why_left_out(listed: str, row: ListedTest) -> Finding:
 def of_check(row: GateCheck) -> Finding:
     """Return what a readiness check or an audit found that didn't say yes."""
     name = row.id or "unnamed-check"
-    title, saw = row.title or name, row.saw
+    title = row.title or name
+    saw = row.saw
     code = Code(name, f"the check “{literal(title)}” failed", literal(row.advice))
     return code("", saw) if row.answer == "no" else code.unknown(f"the check “{title}” can't tell", "", saw)
 
 
 def is_about(close: TestClose, expectation: ExpectLine) -> bool:
     """Return whether that expectation ended the test."""
-    error, reason = close.error, close.reason
+    error = close.error
+    reason = close.reason
     if error != ("NotMet" if expectation.outcome == "not_met" else "CantTell"):
         return False
     return reason.startswith(f"{expectation.condition}: ") and reason.endswith(expectation.saw)

@@ -123,7 +123,8 @@ def _outage(
     A streak is a series of equal answers. ``low`` is the outage's certain length. An end is ``covered`` if the probe
     kept asking there, without a gap above ``limit`` (ns).
     """
-    first, last = bad[0], bad[-1]
+    first = bad[0]
+    last = bad[-1]
     return Outage(
         start_low=None if before is None else before.last,
         start_high=away_by(before, first),

@@ -68,7 +68,8 @@ def phases(test: TestFacts) -> list[Phase]:
     observed = []
     for name in PHASES:
         if moment := moments.get(name):
-            low, high = moment.low - zero, moment.high - zero
+            low = moment.low - zero
+            high = moment.high - zero
             start = seconds_down((low + high) // 2)
             observed.append(Phase(name, start, seconds_down(low), seconds_down(high), moment.source))
     return observed
@@ -280,7 +281,8 @@ def _quorum_whole(test: TestFacts, begin: int) -> _Moment | None:
         if regained is not None:
             return regained
     for expectation in test.expects:
-        low, high = expectation.low, expectation.high
+        low = expectation.low
+        high = expectation.high
         if low is None or high is None or low > high or high < begin:
             continue
         is_about_quorum = (

@@ -164,7 +164,8 @@ class GuestRecovery:
     @property
     def stretch(self) -> float:
         """The seconds by which its boot may be longer, because other or more guests start with it than when timed."""
-        boot, load = self.boot, crowding.load_of(self.boot)
+        boot = self.boot
+        load = crowding.load_of(self.boot)
         if load is not None and self.outlook.delay is not None:
             return max(0.0, self.outlook.delay - load.delay)
         if boot is None or not boot.starts_together:
@@ -260,7 +261,8 @@ class GuestRecovery:
 
     @property
     def _in_time_by_itself(self) -> InTime:
-        rto, boot = self.outlook.rto, self.boot
+        rto = self.outlook.rto
+        boot = self.boot
         if rto is None or not self.outlook.restarts or self.stale is not None:
             return InTime.UNKNOWN
         if self.at_least > rto:
@@ -384,7 +386,9 @@ def with_neighbours(guests: Iterable[GuestRecovery]) -> Iterator[GuestRecovery]:
     guests = list(guests)
     failing_with = grouped((guest for guest in guests if guest.outlook.restarts), lambda guest: guest.outlook.home)
     for guest in guests:
-        outlook, load, delay = guest.outlook, crowding.load_of(guest.boot), None
+        outlook = guest.outlook
+        load = crowding.load_of(guest.boot)
+        delay = None
         if load is not None and outlook.home and outlook.starts_together:
             others = [_load(other.boot) for other in failing_with.get(outlook.home, ()) if other is not guest]
             delay = crowding.delay(load.own, others, outlook.starts_together - 1)

@@ -121,7 +121,8 @@ def _only_asked_in_vain(copy: Timed) -> bool:
 
 
 def _with_facts_of_copy(boot: Timed, line: BootLine) -> Timed:
-    services, group = line.services or Services(), line.group
+    services = line.services or Services()
+    group = line.group
     if group and services.not_enabled:  # that explains the loss, whichever machines the copy happened to ask
         group = replace(group, unmet=())
     lacked = services.missing if _was_compared(line) else None
@@ -320,7 +321,8 @@ def _completed(restart: Timed, copy: Timed) -> Timed:
 
 def _range_of(timings: Sequence[Timed]) -> Timed:
     """Return one timing that covers all of these. Its run, method and settings are those of the first."""
-    has_ended, high = any(timed.ended for timed in timings), max(timed.high for timed in timings)
+    has_ended = any(timed.ended for timed in timings)
+    high = max(timed.high for timed in timings)
     with_services = max((timed.services_within or timed.high for timed in timings if timed.shows_services), default=0.0)
     return replace(
         timings[0],
@@ -359,7 +361,8 @@ def _failovers(test: TestFacts, test_guests: Collection[str]) -> Iterator[tuple[
         return
     lost_since, _ = effect
 
-    lost_nodes, starts = set(), []
+    lost_nodes = set()
+    starts = []
     for sid in test.scene.guests:
         if failover := reassigned(test, sid):
             lost_nodes.add(failover.lost_node)

@@ -98,7 +98,8 @@ class Definition:
         name = claimed.__name__
         if name in MEASURES:
             raise ValueError(f"two measures have the name {name}")
-        MEASURES[name], MODULES[name] = self, claimed.__module__
+        MEASURES[name] = self
+        MODULES[name] = claimed.__module__
         CODES.append(self.code(name))
         first_parameter_is_guests = list(signature(claimed).parameters)[:1] == ["guests"]
 

@@ -37,7 +37,8 @@ def _of_model(model: type) -> dict[str, Any]:
 
 def _of_type(hint: Any, *, writes_null: bool = True) -> dict[str, Any]:
     """Return the schema of a type hint. An ``Omitted`` field is left out instead of being null."""
-    origin, parts = get_origin(hint), get_args(hint)
+    origin = get_origin(hint)
+    parts = get_args(hint)
     if origin is Annotated:
         published = next((mark for mark in parts if isinstance(mark, Published)), None)
         return deepcopy(published.keywords) if published else _of_type(parts[0], writes_null="omitted" not in parts)

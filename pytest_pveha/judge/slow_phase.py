@@ -22,7 +22,10 @@ from pytest_pveha.terms.placement import Placement
 
 FIELD: Final = "slow_phase"
 """The field of a finding that has one of the following."""
-FENCING, START, BOOT, NONE = "fencing", "start", "boot", "none"
+FENCING = "fencing"
+START = "start"
+BOOT = "boot"
+NONE = "none"
 
 _LATE: Final = ("recovery_time", "downtime", "time_after_return", "late_recoveries")
 _USUAL: Final = {FENCING: 200.0, START: 30.0, BOOT: 45.0}
@@ -80,7 +83,8 @@ def _slowest(test: TestFacts, finding: Finding) -> tuple[str, float]:
     failover = reassigned(test, guest)
     started, responded = _start_and_response(test, guest, fault_at, failover)
     limit = finding.fields.get("objective") or test.scene.guest(guest).rto
-    outage, boot = (responded - fault_at) / SECOND, (responded - started) / SECOND
+    outage = (responded - fault_at) / SECOND
+    boot = (responded - started) / SECOND
     if not isinstance(limit, int | float) or outage <= limit:
         raise Inconclusive("another outage was too long")
     if failover is None:

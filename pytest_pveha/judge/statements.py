@@ -88,8 +88,10 @@ class Requirement:
 _FENCING = tuple(
     f"fencing/test_fence_paths.py::test_{name}" for name in ("every_node_reaches_every_bmc", "a_peer_cuts_the_power")
 )
-_GUESTS_OWN, _ANY_PHASE = (BOOT, NONE), (FENCING, START, BOOT, NONE)
-_MAINS, _POWER_LOSS = "nodes/test_physical_power_cut.py", "nodes/test_power_loss.py"
+_GUESTS_OWN = (BOOT, NONE)
+_ANY_PHASE = (FENCING, START, BOOT, NONE)
+_MAINS = "nodes/test_physical_power_cut.py"
+_POWER_LOSS = "nodes/test_power_loss.py"
 _ONE_NODE = (f"{_POWER_LOSS}::test_power_loss_of_one_node",)
 _PARTITIONS = (
     "quorum/test_partition.py::test_minority_stops_before_majority_starts",

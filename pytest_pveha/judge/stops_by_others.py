@@ -41,7 +41,8 @@ def stopped_by_others(facts: RunFacts, test: TestFacts, sid: str, moment: Span) 
 def _was_left_alone(test: TestFacts, changes: list[int], moment: Span) -> bool:
     """Return whether the moment lies within a fault during which the run neither moved nor stopped the guest."""
     for fault in test.faults:
-        begin, end = fault.before, fault.healed_at
+        begin = fault.before
+        end = fault.healed_at
         if begin is not None and end is not None and begin <= moment[0] and moment[1] <= end:
             return not any(begin <= change <= end for change in changes)
     return False

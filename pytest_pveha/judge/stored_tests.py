@@ -101,7 +101,9 @@ class Claim(Shape):
 
         verdict.json may lack it, but an accepted or rejected interval nearly always implies it.
         """
-        low, high, limit = self.low, self.high, self.objective
+        low = self.low
+        high = self.high
+        limit = self.objective
         if self.op == "none":  # that means at most 0
             return "at_most"
         if self.op:
@@ -109,9 +111,11 @@ class Claim(Shape):
         if limit is None or low is None or self.verdict not in {"accepted", "rejected"}:
             return ""
         if self.verdict == "accepted":
-            fits_at_most, fits_at_least = high is not None and high <= limit, low >= limit
+            fits_at_most = high is not None and high <= limit
+            fits_at_least = low >= limit
         else:
-            fits_at_most, fits_at_least = low > limit, high is not None and high < limit
+            fits_at_most = low > limit
+            fits_at_least = high is not None and high < limit
         if fits_at_most == fits_at_least:
             return ""
         return "at_most" if fits_at_most else "at_least"
@@ -124,7 +128,9 @@ class Claim(Shape):
         minimum. A missing value is worst.
         """
         rank = {"accepted": 0, "rejected": 2}.get(self.verdict, 1)
-        low, high, limit = self.low, self.high, self.objective
+        low = self.low
+        high = self.high
+        limit = self.objective
         if low is None or (high is None and self.verdict != "accepted"):
             return rank, float("inf")
         if self._direction == "at_least":
@@ -134,7 +140,11 @@ class Claim(Shape):
 
     def _figure(self, *, exact: bool = False) -> str:
         """Return the measured value: ``2 min 37 s``, ``more than 10 min``, ``0 to 2``, or ``unknown``."""
-        value, low, high, unit, limit = self.value, self.low, self.high, self.unit, self.objective
+        value = self.value
+        low = self.low
+        high = self.high
+        unit = self.unit
+        limit = self.objective
         if not exact and low is not None and high is not None and self._is_wide:
             return durations.between(low, high)
         if value is not None:
@@ -165,7 +175,8 @@ class Claim(Shape):
 
     def _objective(self, *, exact: bool = False) -> str:
         """Return the objective: ``at most 5 min``, ``none``, ``not set``."""
-        limit, unit = self.objective, self.unit
+        limit = self.objective
+        unit = self.unit
         if self.op == "none":
             return "none"
         if limit is None:

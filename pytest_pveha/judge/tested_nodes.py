@@ -38,7 +38,8 @@ def _concerned(test: TestFacts, verdict: str) -> set[str]:
     A failure counts for all that a fault was to take down. A pass counts only for nodes that were lost suddenly, and
     have rebooted.
     """
-    aimed_at, lost_suddenly = set[str](), set[str]()
+    aimed_at = set[str]()
+    lost_suddenly = set[str]()
     for fault in test.faults:
         if fault.was_injected and not fault.trial:
             aimed_at.update(fault.down)

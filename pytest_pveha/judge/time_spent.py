@@ -13,7 +13,8 @@ def spent(facts: RunFacts) -> TimeSpent | None:
     """Return how the run's time was spent; None if the journal doesn't say it or the run broke nothing."""
     if facts.first is None or facts.close is None or facts.closing is None or not facts.faults:
         return None
-    waited_ns, watched_ns = facts.close.waited, facts.close.watched
+    waited_ns = facts.close.waited
+    watched_ns = facts.close.watched
     if waited_ns is None or watched_ns is None or min(waited_ns, watched_ns) < 0:
         return None
     whole = (facts.closing.mono - facts.first.mono) / SECOND

@@ -103,7 +103,9 @@ def _timeline(test: TestFacts) -> TestTimeline:
 
 def _probe(test: TestFacts, name: str, zero: int) -> ProbeTimeline:
     """Return the probe's answers as segments of the chart, one for each series of equal answers."""
-    streaks, watch, limit = test.sampled(name), test.watch(name), test.limit(name)
+    streaks = test.sampled(name)
+    watch = test.watch(name)
+    limit = test.limit(name)
     segments = []
     for streak, following in zip_longest(streaks, streaks[1:]):
         end = _end(streak, following, limit)
@@ -127,7 +129,8 @@ def _audits(test: TestFacts) -> Iterator[Expectation]:
 
 def _expectation(row: ExpectLine, zero: int) -> Expectation:
     """Return an expectation's row for the chart, with its bounds in seconds since ``zero`` (mono ns)."""
-    low, high = row.low, row.high
+    low = row.low
+    high = row.high
     return Expectation(
         condition=row.condition,
         within=row.within,

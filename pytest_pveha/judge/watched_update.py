@@ -165,7 +165,8 @@ def _moves_without_task(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> I
     """Yield a move for each start of the guest on another node that no migration task explains, as after a fence."""
     failed = [task for task in tasks if task in test.failed_migrations]
     succeeded = [task for task in tasks if task not in failed]
-    current_node, there_since = Placement.of(test.scene.guest(sid).was).node, 0
+    current_node = Placement.of(test.scene.guest(sid).was).node
+    there_since = 0
     for start in _starts(test, sid):
         node = history.node_of(start)
         if touches(start.span, [(task.begin, task.end) for task in failed if task.node != node]):
@@ -174,7 +175,8 @@ def _moves_without_task(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> I
         migration_ends = [task.end for task in succeeded if there_since < task.end and task.begin <= start.high]
         if current_node and node != current_node and not migration_ends:
             yield GuestMove(sid, start.high, current_node, node, "no task")
-        current_node, there_since = node, max([start.high, *migration_ends])
+        current_node = node
+        there_since = max([start.high, *migration_ends])
 
 
 def _starts(test: TestFacts, sid: str) -> list[Seen]:

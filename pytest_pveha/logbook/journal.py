@@ -304,7 +304,8 @@ class Journal:
     def close(self) -> None:
         """Sync the file to the disk and close it. Idempotent."""
         with self._lock:
-            descriptor, self._descriptor = self._descriptor, None
+            descriptor = self._descriptor
+            self._descriptor = None
             if descriptor is None:
                 return
             try:
@@ -429,7 +430,8 @@ def _verified_lines(path: Path, whole: bytes, last: Line | None) -> Iterator[Lin
         if last is not None and line.mono < last.mono:
             _refuse(path, number, "its time is before that of the line above")
         yield line
-        last, prev = line, digest(encoded)
+        last = line
+        prev = digest(encoded)
 
 
 def _decoded(encoded: bytes) -> Any:

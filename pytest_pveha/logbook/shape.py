@@ -185,7 +185,8 @@ def _validator(cls: Any, *, salvage: bool) -> SchemaValidator:
 
 def _schema(hint: Any, salvage: bool) -> CoreSchema:
     """Return pydantic's schema for a type hint. With ``salvage``, it skips or replaces damaged parts."""
-    origin, type_args = get_origin(hint), get_args(hint)
+    origin = get_origin(hint)
+    type_args = get_args(hint)
     if origin is Annotated:
         if type_args[-1] == "word":  # a text, to which any other value is converted
             return schema.union_schema([_TEXT, schema.no_info_plain_validator_function(_word)], mode="left_to_right")
@@ -234,7 +235,8 @@ def _of_class(cls: Any, salvage: bool) -> CoreSchema:
 
 def _field(key: Key, salvage: bool) -> schema.DataclassField:
     """Return the schema of a model's field. A damaged text gets the default, and with ``salvage`` any damaged value."""
-    inner, make = _schema(key.hint, salvage), key.field.default_factory
+    inner = _schema(key.hint, salvage)
+    make = key.field.default_factory
     is_text = inner in (_TEXT, schema.nullable_schema(_TEXT))
     default: dict[str, Any] = {"default": key.field.default} if make is MISSING else {"default_factory": make}
     filled = schema.with_default_schema(inner, on_error="default" if salvage or is_text else "raise", **default)

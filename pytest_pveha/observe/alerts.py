@@ -34,7 +34,9 @@ class AlertListener:
     """
 
     def __init__(self, monitoring: Monitoring, clock: Clock, write: Write) -> None:
-        self._monitoring, self._clock, self._write = monitoring, clock, write
+        self._monitoring = monitoring
+        self._clock = clock
+        self._write = write
         self._names = NameFinder(monitoring.names)
         self._subjects_by_text: dict[str, tuple[str, ...]] = {}
         """The texts of the last reading, with their subjects."""
@@ -60,7 +62,9 @@ class AlertListener:
 
     def stop(self) -> None:
         """Read a last time, and end. Idempotent."""
-        task, self._task, self._over = self._task, None, True
+        task = self._task
+        self._task = None
+        self._over = True
         if task is not None:
             task.wake()
             task.join()
@@ -81,7 +85,9 @@ class AlertListener:
 
         The journal also gets the spans in which the alerts were read, because an alert may come and go in a gap.
         """
-        asked_at, alerts, trouble = self._clock.now().mono, [], ""
+        asked_at = self._clock.now().mono
+        alerts = []
+        trouble = ""
         try:
             alerts = self._monitoring.source.read()
         except (PvehaError, OSError) as error:
@@ -127,7 +133,9 @@ class AlertListener:
             if key not in self._lines:
                 # convert the source's epoch seconds to mono ns, within bounds
                 started = max(-NEVER, min(NEVER, round(alert.started * SECOND) - answered.utc + answered.mono))
-                number, name, topics = len(self._lines), alert.name[:LONGEST_NAME], topics_in(alert.name, alert.text)
+                number = len(self._lines)
+                name = alert.name[:LONGEST_NAME]
+                topics = topics_in(alert.name, alert.text)
                 self._lines[key] = AlertLine(
                     number, name, subjects, topics, self._asked, answered.mono, started, alert.muted
                 )

@@ -19,7 +19,8 @@ def ask_beside[T](observer: Observer, names: Iterable[str], ask: Callable[[str],
 
     ``ask`` needs a deadline of its own. What it raises is raised when all have ended.
     """
-    clock, waiting = observer.site.clock, set(names)
+    clock = observer.site.clock
+    waiting = set(names)
     answers: dict[str, T] = {}
 
     def collect(name: str) -> None:

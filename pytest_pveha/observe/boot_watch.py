@@ -78,8 +78,13 @@ class BootWatch:
         quiet: float = QUIET,
         steady: float = STEADY,
     ) -> None:
-        self._observer, self._clock = observer, observer.site.clock
-        self._sid, self._offer, self._try_ports, self._copy, self._quiet = sid, offer, try_ports, copy, quiet
+        self._observer = observer
+        self._clock = observer.site.clock
+        self._sid = sid
+        self._offer = offer
+        self._try_ports = try_ports
+        self._copy = copy
+        self._quiet = quiet
         self._systemd_is_due = self._clock.deadline(SYSTEMD_APPEARS)
         self._why_mute = "" if has_agent else f"{sid} has no guest agent"
         """Why it runs none of our programs; empty as long as it may."""
@@ -141,7 +146,8 @@ class BootWatch:
     @property
     def services(self) -> Services | None:
         """What it offered at the last look; None if we saw nothing to compare or to list."""
-        last, crashing = self._last, self._steadiness.crashing
+        last = self._last
+        crashing = self._steadiness.crashing
         failed = sorted(self.failed_units) if self._offer.idle_units is not None else []
         if self.answer.verdict == "cant_tell" or not (last.open or self._is_compared or failed):
             return None
@@ -214,7 +220,9 @@ class BootWatch:
         return self._by_services()
 
     def _ask_inside(self, inside: Inside) -> Answer:
-        offer, deadline, is_windows = self._offer, self._clock.deadline, inside.is_windows()
+        offer = self._offer
+        deadline = self._clock.deadline
+        is_windows = inside.is_windows()
         # a probe may ask a port that is only forwarded, so that nothing in the guest listens on it
         is_compared = offer.is_from_inside and bool(offer.ports or offer.units)
         if is_windows:
@@ -239,7 +247,8 @@ class BootWatch:
             raise
         if state in guest_system.BOOTED and self._state not in guest_system.BOOTED:
             self.booted_at = self._advanced_at = self._clock.now().mono
-        self._state, units = state, None
+        self._state = state
+        units = None
         if state == _DEGRADED or (state in guest_system.BOOTED and self._offer.idle_units is not None):
             units = systemd_units(inside, self._clock.deadline(GUEST_TIMEOUT), self._offer.units)
         failed = frozenset(name for name, unit in (units or {}).items() if unit.state is State.FAILED)
@@ -283,7 +292,8 @@ class BootWatch:
             self._advanced_at = self._clock.now().mono
         if found.closed:
             self._closed_at = self._looked_at
-        self._last, self._is_compared = found, is_compared
+        self._last = found
+        self._is_compared = is_compared
 
     @property
     def _held(self) -> set[int]:
@@ -313,7 +323,8 @@ class BootWatch:
 
     def _by_services(self) -> Answer:
         """Return whether the expected services are back, or without any, whether no more ports seem to open."""
-        last, waited = self._last, (self._clock.now().mono - self.at) / SECOND
+        last = self._last
+        waited = (self._clock.now().mono - self.at) / SECOND
         if last.closed:
             return no(f"it doesn't listen on {named_ports(last.closed)}")
         if last.stopped:

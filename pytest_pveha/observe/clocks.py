@@ -15,7 +15,8 @@ def wrong_clock(observer: Observer, manager: Manager, node: str) -> str:
 
     That is the node's own clock or the CRM master's. Only a node whose timestamp is far from our time is asked.
     """
-    site, now = observer.site, manager.asked.answered.utc / SECOND
+    site = observer.site
+    now = manager.asked.answered.utc / SECOND
     stamps = [(manager.master, manager.timestamp)]
     if lrm := manager.lrms.get(node):
         stamps.append((node, lrm.timestamp))

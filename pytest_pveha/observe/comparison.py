@@ -136,7 +136,9 @@ class Steadiness:
 
     def note(self, running: Collection[Unit], now: int) -> None:
         """Store one look at the expected services that run."""
-        earlier, self._since, self._looked_at = self._since, {}, now
+        earlier = self._since
+        self._since = {}
+        self._looked_at = now
         self._restarted.update(earlier.keys() - {unit.name for unit in running})
         for unit in running:
             process, since = earlier.get(unit.name, (unit.process, now))

@@ -288,7 +288,9 @@ class Wait:
     """One wait for a condition, which may go ``within`` seconds without progress. Its moments are mono ns."""
 
     def __init__(self, condition: Condition, within: float, observer: Observer) -> None:
-        self._condition, self._within, self._observer = condition, within, observer
+        self._condition = condition
+        self._within = within
+        self._observer = observer
         self.begin = self.answered_at = self._last_seen_false = observer.site.clock.now().mono
         self.deadline = self.begin + round(within * SECOND)
         self.answer = cant_tell("it wasn't asked")
@@ -297,7 +299,9 @@ class Wait:
 
     def poll(self) -> Met | None:
         """Ask once, and return when the condition came true; None if it may still. Raises as ``wait_until`` does."""
-        condition, within, clock = self._condition, self._within, self._observer.site.clock
+        condition = self._condition
+        within = self._within
+        clock = self._observer.site.clock
         asked_at = clock.now().mono
         self.answer = answer = ask(condition.ask, self._observer)
         self.answered_at = now = clock.now().mono

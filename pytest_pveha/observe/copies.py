@@ -161,14 +161,13 @@ def age(observer: Observer, backup: Backup) -> tuple[float, float]:
 
     Any node's clock may have stamped the backup, and the stamp is rounded down to whole seconds.
     """
-    site, clock = observer.site, observer.site.clock
+    site = observer.site
+    clock = observer.site.clock
     asked: Instant = clock.now()
     offsets = once_per_pass((site.nodes, age), lambda: [node.clock_offset() for node in site.nodes])
     answered = clock.now()
-    lowest_offset, highest_offset = (
-        min(offset.offset - offset.error for offset in offsets),
-        max(offset.offset + offset.error for offset in offsets),
-    )
+    lowest_offset = min(offset.offset - offset.error for offset in offsets)
+    highest_offset = max(offset.offset + offset.error for offset in offsets)
     return asked.utc / 1e9 - (backup.taken + 1 - lowest_offset), answered.utc / 1e9 - (backup.taken - highest_offset)
 
 
@@ -399,7 +398,8 @@ def heard_from(observer: Observer, copy: RestoredCopy, wanted: Collection[int]) 
     """Return what a copy answers in its own closed network. If no port is ``wanted``, all are tried."""
     assert copy.has_neighbour
     assert copy.network is not None
-    node, deadline = observer.site.nodes[copy.node], observer.site.clock.deadline(READ)
+    node = observer.site.nodes[copy.node]
+    deadline = observer.site.clock.deadline(READ)
     return neighbour.heard(node, copy.network, wanted, deadline, copy.offer.held_by_systemd)
 
 
@@ -448,7 +448,8 @@ def keep_apart(observer: Observer, copy: RestoredCopy) -> None:
     Raises:
         PreflightRefused: the copy could still disturb other machines, so it must not be started.
     """
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
+    deadline = observer.site.clock.deadline
     settings = settings_of(observer, copy)
     if risky_keys := hazards(settings):
         if irremovable := [key for key in risky_keys if key.partition(".")[0] in _REFUSED]:
@@ -526,7 +527,8 @@ def _foreign_drives(observer: Observer, copy: RestoredCopy, settings: Mapping[st
 
     Some storage plugins name volumes in their own way, so the storage has the last word.
     """
-    site, drives = observer.site, foreign_volumes(settings, copy.sid)
+    site = observer.site
+    drives = foreign_volumes(settings, copy.sid)
     if not drives or site.backups is None or (restore := site.backups.block.restore) is None:
         return drives
     own_volumes = site.backups.disks(restore.storage, copy.sid, copy.node)

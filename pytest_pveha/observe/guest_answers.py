@@ -42,7 +42,8 @@ class GuestAnswers:
 
     def begin(self, connects: Probes, slow: SlowAnswers) -> None:
         """Answer with this test's probes from now on."""
-        self._connects, self._slow = connects, slow
+        self._connects = connects
+        self._slow = slow
         self.by_port_alone = set()
 
     def end(self) -> None:

@@ -23,7 +23,8 @@ def runs_on(guest: Guest, node: Node) -> Condition:
 
     If a move fails, the guest stays ``started`` where it was, and HA does not try again. The LRM's journal says why.
     """
-    started, refusals = ha.started(Guests([guest]), Nodes([node])), ha.HaRefusals()
+    started = ha.started(Guests([guest]), Nodes([node]))
+    refusals = ha.HaRefusals()
 
     def ask(observer: Observer) -> Answer:
         answer = started.ask(observer)

@@ -120,7 +120,8 @@ def _was_back_early(observer: Observer, victim: Node) -> bool:
     A CRM master fences only a node that it has missed for a minute (pve-ha-manager 5.2, NodeStatus.pm,
     ``node_is_offline_delayed``). If the node was master itself, that minute begins only after its lock has expired.
     """
-    change, broken_at = observer.change(f"membership/{victim.name}"), observer.incident.broken_at
+    change = observer.change(f"membership/{victim.name}")
+    broken_at = observer.incident.broken_at
     if change is None or observer.last(f"membership/{victim.name}") != "online":
         return False
     earliest, latest = change

@@ -87,7 +87,8 @@ def restarted_as_set(victim: Node) -> Condition:
 
     def ask(observer: Observer) -> Answer:
         """Check that the node has restarted after the panic, or has stayed down if its settings say so."""
-        panic, watchdog = observer.last(f"kernel.panic/{victim.name}"), observer.last(f"watchdog/{victim.name}")
+        panic = observer.last(f"kernel.panic/{victim.name}")
+        watchdog = observer.last(f"watchdog/{victim.name}")
         if panic is None or watchdog is None:
             return cant_tell(f"what restarts {victim.name} after a panic was not read before it died")
         if panic == "0" and watchdog == SOFTWARE:

@@ -223,7 +223,8 @@ class Observer:
     @contextmanager
     def waiting(self) -> Iterator[None]:
         """Add the time of the block to ``waited``. Nested blocks are not counted twice."""
-        begin, before = self.site.clock.now().mono, self.waited
+        begin = self.site.clock.now().mono
+        before = self.waited
         try:
             yield
         finally:
@@ -274,13 +275,15 @@ class Observer:
         """Read membership and HA status, record their changes and the operator's answers, and call the listeners."""
         membership: Membership | None = None
         manager: Manager | None = None
-        trouble, proxmox = "", True
+        trouble = ""
+        proxmox = True
         deadline = self.site.clock.deadline(READ)
         try:
             membership = self.site.cluster.membership(deadline)
             manager = self.site.cluster.manager(deadline)
         except NoProxmox as error:
-            trouble, proxmox = str(error), False
+            trouble = str(error)
+            proxmox = False
         except SiteError as error:
             trouble = str(error)
         if membership is not None:
@@ -299,7 +302,8 @@ class Observer:
                 )
         self.questions.record_answers()
         view = View(membership, manager, trouble, proxmox)
-        was_listening, self._listening = self._listening, True
+        was_listening = self._listening
+        self._listening = True
         try:
             for listener in tuple(self._listeners):
                 listener(view)
@@ -359,13 +363,16 @@ class Observer:
 
         A guest that stays absent gets no line, because that would be one for each guest and node.
         """
-        asked, answered = processes.asked_at, processes.answered_at
+        asked = processes.asked_at
+        answered = processes.answered_at
         self.note(f"boot_id/{node.name}", processes.boot_id, asked, answered, "ssh")
         table = f"process/@{node.name}"  # the last reading of all absent guests
-        last_look, ran = self._last.get(table), self._ran.get(node.name, ())
+        last_look = self._last.get(table)
+        ran = self._ran.get(node.name, ())
         if last_look is not None and asked.mono < last_look.asked:  # another thread has a newer answer
             return
-        self._last[table], self._ran[node.name] = _Reading("absent", asked.mono), processes.ages
+        self._last[table] = _Reading("absent", asked.mono)
+        self._ran[node.name] = processes.ages
         for sid in self.site.guests.sids:
             if sid not in ran and sid not in processes.ages:
                 continue

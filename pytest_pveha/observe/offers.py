@@ -125,7 +125,8 @@ class Offer:
 
 def read_offer(observer: Observer, sid: str, node: str) -> Offer:
     """Return what the guest offers now. If it runs none of our programs, that is the ports of its probes."""
-    site, inside = observer.site, observer.site.inside(sid, node)
+    site = observer.site
+    inside = observer.site.inside(sid, node)
     entries = [guest for guest in (*site.guests, *site.without_ha) if guest.sid == sid]
     probed = _probed_ports(entries)
     with (
@@ -183,7 +184,8 @@ def offer_of(listening: Listening, units: Mapping[str, Unit], probed: frozenset[
     def named(*starts: Starts) -> frozenset[str]:
         return frozenset(unit.name for unit in active if unit.starts in starts)
 
-    ports, sockets = set(), set()
+    ports = set()
+    sockets = set()
     jobs = {name for name in named(Starts.FOR_A_WHILE) if not name.endswith(".socket")}
     for socket in _with_socket_units(listening.sockets, active):
         # a user's own services outlast the login only if that user lingers

@@ -51,7 +51,8 @@ def by_the_rules(guests: Guests) -> Condition:
 
 def _violations(rules: Rules, online: list[str], sids: Iterable[str], node_by_guest: Mapping[str, str]) -> list[str]:
     """Describe each of these guests that is on a wrong node, and each broken rule about guests together or apart."""
-    allowed, violations = rightful(rules, online), []
+    allowed = rightful(rules, online)
+    violations = []
     for sid in sids:
         if sid in allowed and node_by_guest[sid] not in allowed[sid]:
             homes = " or ".join(sorted(allowed[sid])) or "no node"

@@ -92,10 +92,12 @@ def _minute_of_trim(observer: Observer) -> int:
 
 def _sent(log: Iterable[str]) -> tuple[int, str] | None:
     """Return how often the amount in the log has changed, and the last one; None if it names none."""
-    changes, last = 0, ""
+    changes = 0
+    last = ""
     for match in filter(None, map(_AMOUNT.search, log)):
         if (amount := match["qemu"] or match["dd"] or match["zfs"]) != last:
-            changes, last = changes + 1, amount
+            changes = changes + 1
+            last = amount
     return (changes, last) if changes else None
 
 

@@ -153,7 +153,9 @@ def one_side(one: Nodes, other: Nodes) -> Condition:
     """All nodes of one side are quorate, and none of the other side."""
 
     def ask(observer: Observer) -> Answer:
-        first, second = _quorate(one), _quorate(other)  # each: node → whether it is quorate
+        # each: node → whether it is quorate
+        first = _quorate(one)
+        second = _quorate(other)
         parts = []
         for side in (first, second):
             quorate = sorted(name for name in side if side[name])

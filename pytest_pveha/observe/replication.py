@@ -65,7 +65,8 @@ def too_rare(observer: Observer, replicas: Replicas) -> Guests:
 
     A job's duration doesn't decide here, because our own migrations and faults may have stretched its last run.
     """
-    site, rare_guests = observer.site, []
+    site = observer.site
+    rare_guests = []
     for guest in replicas:
         lags = (worst_lag(site, [job], ()) for job in replicas.reports[guest.sid].jobs)
         best = min(lags, key=lambda lag: lag.interval)
@@ -156,7 +157,8 @@ def turned_round(replicas: Replicas) -> Condition:
         for guest in replicas:
             if guest.sid not in manager.services:
                 return _unmanaged(guest.sid)
-            present_node, home = manager.services[guest.sid].node, replicas.homes[guest.sid]
+            present_node = manager.services[guest.sid].node
+            home = replicas.homes[guest.sid]
             vmid = GuestId.of(guest.sid).vmid
             jobs = observer.site.replication.on(present_node).values()
             if not any(job.vmid == vmid and job.target == home for job in jobs):
@@ -229,7 +231,8 @@ def _jobs_behind(
     replicas.update_jobs(sid, node.name, own_jobs)
     if not own_jobs:
         return _Behind(late=[f"{sid} has no job on {node.name}"], queued=[])
-    late, queued = [], []
+    late = []
+    queued = []
     for job in own_jobs:
         if not job.fail_count and job.last_sync > since:
             continue

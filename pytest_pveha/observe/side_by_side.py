@@ -19,7 +19,8 @@ class _Strand:
     """One generator, and the wait that it is in."""
 
     def __init__(self, observer: Observer, steps: Steps[None]) -> None:
-        self._observer, self._steps = observer, steps
+        self._observer = observer
+        self._steps = steps
         self._wait: Wait | None = None
         self.next_poll = 0
 

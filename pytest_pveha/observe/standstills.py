@@ -43,9 +43,11 @@ def lost_between(before: Mapping[str, Reading], after: Mapping[str, Reading]) ->
 
     A node that has rebooted is no witness. If all have, the calendars of two or more decide.
     """
-    by_uptime, by_calendar = [], []
+    by_uptime = []
+    by_calendar = []
     for node in sorted(before.keys() & after.keys()):
-        old, new = before[node], after[node]
+        old = before[node]
+        new = after[node]
         drift = (new.at - old.at) * DRIFT
         by_calendar.append(_gained(old.calendar, new.calendar, drift))
         if old.boot_id == new.boot_id:
@@ -110,7 +112,8 @@ class Standstills:
         lost = lost_between(self._readings, readings) or suspended
         if lost is not None:
             clock.catch_up(lost.offset)
-            seconds, error = round(lost.offset, 3), round(lost.error, 3)
+            seconds = round(lost.offset, 3)
+            error = round(lost.error, 3)
             line = Standstill(self._checked_at, clock.now().mono, seconds, error, sorted(self._measuring))
             with suppress(Unrecorded):  # a journal that can't be written ends the run anyway
                 line.write_to(self._write)
@@ -121,7 +124,8 @@ class Standstills:
 
     def _newly_suspended(self) -> ClockOffset | None:
         """Return for how long this machine was suspended since the last call. A simulated site sleeps with it."""
-        before, self._suspended = self._suspended, suspended_seconds()
+        before = self._suspended
+        self._suspended = suspended_seconds()
         seconds = self._suspended - before
         if seconds < SHORTEST or self._site.clock.simulated:
             return None

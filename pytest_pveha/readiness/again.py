@@ -119,7 +119,8 @@ class RepeatedChecks:
         nodes asks only those that have booted since the last call.
         """
         site = self._observer.site
-        old_boots, self._boots = self._boots, self._observer.last_boot_ids()
+        old_boots = self._boots
+        self._boots = self._observer.last_boot_ids()
         booted = Nodes(node for node in site.nodes if old_boots[node.name] != self._boots[node.name])
         questions = {check: _question(check, booted) for check in self._checks if booted or not check.ask_nodes}
         findings_by_check = self._ask_until_settled(questions)
@@ -143,7 +144,8 @@ class RepeatedChecks:
         """
         # without patience no check is repeated; with it, all are but those that have failed before
         answers = self._ask_until_settled(self._last_questions(), hopeless=self._failed if patient else self._checks)
-        failures, unreported = {}, {}
+        failures = {}
+        unreported = {}
         for check, findings in answers.items():
             failures[check] = [finding for finding in findings if finding.counts]
             unreported[check] = self._unreported(check, findings)

@@ -84,7 +84,8 @@ def _unequal_packages(installed: Mapping[str, routes.Software]) -> list[str]:
 @needs_proxmox
 def _watchdogs(observer: Observer, nodes: Nodes) -> Answer:
     """No node runs softdog although it is configured for a hardware watchdog: softdog hangs with the kernel."""
-    findings, seen = [], []
+    findings = []
+    seen = []
     for name, (running, configured) in nodes.each(watchdog.running_and_wanted).items():
         seen.append(f"{name}: {running}")
         if running == watchdog.SOFTWARE and configured != "softdog":

@@ -101,8 +101,10 @@ def _recent(observer: Observer) -> Answer:
     If a storage may hide backups from us, a missing or old one is only "can't tell". ``foreign`` backups have a guest's
     VMID but belong to another guest, and ``unsure`` says why we can't tell that of others.
     """
-    listed, sids = _newest_of_protected(observer), _protected_sids(observer)
-    now, max_age = observer.site.clock.now().utc / SECOND, _backups_of_site(observer).block.max_age
+    listed = _newest_of_protected(observer)
+    sids = _protected_sids(observer)
+    now = observer.site.clock.now().utc / SECOND
+    max_age = _backups_of_site(observer).block.max_age
     absent, why_hidden = listed.missing(sids)
     findings = [NO_BACKUP(sid) for sid in absent]
     ages = {sid: now - listed.newest[sid].taken for sid in sids if sid in listed.newest}
@@ -131,7 +133,8 @@ def _recent(observer: Observer) -> Answer:
 
 def _known_limits(observer: Observer, sids: Sequence[str]) -> dict[str, float]:
     """Return guest → the seconds that its backup may be old, if the inventory or a job's schedule tells that."""
-    site, block = observer.site, _backups_of_site(observer).block
+    site = observer.site
+    block = _backups_of_site(observer).block
     if not sids or "max_age" in block.model_fields_set:
         return dict.fromkeys(sids, block.max_age)
     with suppress(SiteError):
@@ -195,7 +198,8 @@ def _is_path_of_node(drive: Drive) -> bool:
 )
 def _verified(observer: Observer) -> Answer:
     """The backup server has verified each guest's newest backup. A site with only vzdump files gets a warning."""
-    listed, sids = _newest_of_protected(observer), _protected_sids(observer)
+    listed = _newest_of_protected(observer)
+    sids = _protected_sids(observer)
     newest = [listed.newest[sid] for sid in sids if sid in listed.newest]
     on_backup_server = [backup for backup in newest if not backup.is_file]
     findings = []
@@ -231,7 +235,8 @@ def _verification(sid: str, state: str | None) -> list[Finding]:
 )
 def _key(observer: Observer) -> Answer:
     """Every node has the key of each storage with encrypted backups, and that key fits the newest backups."""
-    site, listed = observer.site, _newest_of_protected(observer)
+    site = observer.site
+    listed = _newest_of_protected(observer)
     # ``backup.key`` is set if the backup is encrypted
     encrypted_storages = {backup.storage for backup in listed.newest.values() if backup.key}
     if not encrypted_storages:
@@ -286,7 +291,8 @@ def _jobs_that_stay_behind(observer: Observer, managed: Sequence[str]) -> Iterat
     jobs = site.cluster.backup_jobs()
     if not any(job.node for job in jobs):
         return
-    rows, allowed = site.cluster.guests(), site.cluster.ha_rules().candidates()
+    rows = site.cluster.guests()
+    allowed = site.cluster.ha_rules().candidates()
     # the list of guests hides a pool that our token may not see
     has_pool_job = any(job.pool and not job.node for job in jobs)
     may_hide_pools = has_pool_job and not any(row.pool for row in rows.values())
@@ -402,7 +408,8 @@ def server_agrees(observer: Observer) -> Answer:
         return cant_tell("the inventory doesn't say how to reach the backup server; add backup.pbs")
     if AUDIT not in site.pbs.rights():
         return cant_tell(f"our token has no {AUDIT} there, so the server lists only the token's own backups")
-    backups, sids = _backups_of_site(observer), _protected_sids(observer)
+    backups = _backups_of_site(observer)
+    sids = _protected_sids(observer)
     # PVE's view; ``snapshots`` has the backup server's own
     listed = listed_on(site, backups, sids)
     our_user = backups.storage().get("username", "")

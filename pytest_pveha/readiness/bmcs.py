@@ -47,7 +47,8 @@ def bmcs_respond(observer: Observer, nodes: Nodes) -> Answer:
     if not bmcs:
         return Answer("not_there", "the inventory names no BMC")
     states = nodes.named(bmcs).tried(lambda node: bmcs[node.name].power_state(observer.site.clock.deadline(BMC)))
-    silent, slow = [], []
+    silent = []
+    slow = []
     for name, state in states.items():
         if isinstance(state, AuthRefused):  # that is a mistake in our inventory, and says nothing against the site
             silent.append(bmcs_respond.code.unknown(str(state), name))

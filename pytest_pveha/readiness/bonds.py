@@ -43,7 +43,10 @@ SINGLE = define(
 )
 def _lost_links(observer: Observer) -> Answer:
     """Each bond monitors its links, and all its members have a link."""
-    lost, unmonitored, with_one_member, bonds_in_words = [], [], [], []
+    lost = []
+    unmonitored = []
+    with_one_member = []
+    bonds_in_words = []
     for node, node_bonds in observer.site.nodes.each(bonds.bonds).items():
         for bond in node_bonds:
             bonds_in_words.append(f"{node}: {bond.name} ({', '.join(member.name for member in bond.members)})")
@@ -75,7 +78,9 @@ def _partners(observer: Observer, nodes: Nodes) -> Answer:
     """Each bond with LACP notices a silent partner before corosync forms a membership without the node."""
     ring = corosync.ring(observer.site.cluster)
     limit = ring.token + ring.consensus
-    late, in_time, without_lacp = [], [], []
+    late = []
+    in_time = []
+    without_lacp = []
     for node, node_bonds in nodes.each(bonds.bonds).items():
         for bond in node_bonds:
             seconds_to_notice = bonds.NOTICED.get(bond.rate)

@@ -110,7 +110,8 @@ def _boot_check(ask: Callable[[Observer], Answer]) -> Check:
 
 
 def _how_it_booted(copy: RestoredCopy, watch: BootWatch) -> Answer:
-    sid, saw = copy.of.sid, watch.answer.saw
+    sid = copy.of.sid
+    saw = watch.answer.saw
     if watch.has_ended:
         lacking = () if copy.compared else _lacking(copy, watch)  # ``same_services`` names that itself
         return unless(lacking, yes(f"the copy of {sid} has booted: {saw}"))
@@ -140,7 +141,8 @@ def same_services(copy: RestoredCopy) -> Check:
 def await_boot(observer: Observer, copy: RestoredCopy) -> Boot:
     """Wait for a copy's boot on a standby. Return how it ended, with a finding for failed units or an unseen end."""
     # the site's command waits for the application itself, and waiting for further ports would count against the RTO
-    sid, watch = copy.of.sid, BootWatch(observer, copy.sid, copy.node, copy.offer, quiet=0 if copy.command else QUIET)
+    sid = copy.of.sid
+    watch = BootWatch(observer, copy.sid, copy.node, copy.offer, quiet=0 if copy.command else QUIET)
     watch.wait(f"the copy of {sid}", copy.patience)
     if watch.is_forbidden:
         return Boot(finding=NO_PROGRAMS(sid))

@@ -42,7 +42,8 @@ NO_FAILOVER = define(
 )
 def capacity(observer: Observer) -> Answer:
     """Fails if the guests don't fit even at their smallest, and warns if they don't fit as configured."""
-    cluster, nodes = ClusterState.of_pass(observer.site), observer.site.nodes.names
+    cluster = ClusterState.of_pass(observer.site)
+    nodes = observer.site.nodes.names
     if unreported := _without_memory(cluster, nodes):
         return cant_tell(f"the API doesn't report the memory of {', '.join(unreported)}")
     findings: list[Finding] = []

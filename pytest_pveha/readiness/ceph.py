@@ -208,7 +208,8 @@ def _copies(observer: Observer) -> Answer:
 def _risk_in_words(pool: Pool) -> str:
     """Say what is wrong with a pool that accepts writes without redundancy, and what helps."""
     # ``needed`` copies or chunks suffice to read the data
-    safe_min, spare_copies = pool.needed + 1, pool.size - pool.needed
+    safe_min = pool.needed + 1
+    spare_copies = pool.size - pool.needed
     command = f"`ceph osd pool set {pool.name} min_size {safe_min}`"
     if not pool.erasure:
         raise_size = f"`ceph osd pool set {pool.name} size 3` and " if spare_copies < 2 else ""
@@ -243,7 +244,8 @@ def _mon_hosts(observer: Observer) -> Answer:
     if not mons_by_host:
         return cant_tell("Ceph lists no mon")
     counts = {host: len(mons) for host, mons in sorted(mons_by_host.items())}
-    total, most_on_one_host = sum(counts.values()), max(counts.values())
+    total = sum(counts.values())
+    most_on_one_host = max(counts.values())
     spread = "mons: " + ", ".join(f"{count} on {host}" for host, count in counts.items())
     keeps_majority = total - most_on_one_host > total // 2
     if not keeps_majority:
@@ -466,7 +468,9 @@ def _survives_loss_of(observer: Observer, kind: str) -> Answer:
         domains = _rooms_by_inventory(observer, maps)
     osds_are_down = bool(maps.osd_map.osds.keys() - maps.up)
 
-    problems, rules_in_words, doubt = [], [], ""
+    problems = []
+    rules_in_words = []
+    doubt = ""
     for pool in maps.osd_map.pools.values():
         rule = maps.rules.get(pool.rule)
         if rule is None:

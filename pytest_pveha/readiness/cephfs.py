@@ -10,7 +10,8 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 from pytest_pveha.terms.finding import Finding
 
-_STANDBY, _FOLLOWING = "up:standby", "up:standby-replay"
+_STANDBY = "up:standby"
+_FOLLOWING = "up:standby-replay"
 
 
 @check(

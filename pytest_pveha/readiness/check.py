@@ -254,7 +254,8 @@ class CheckResult:
     @property
     def row(self) -> GateCheck:
         """Its row in the journal's gate line."""
-        check, answer = self.check, self.answer
+        check = self.check
+        answer = self.answer
         row = GateCheck(check.name, check.title, answer.verdict, answer.saw, check.advice, check.short, self.findings)
         return replace(row, blocks=check.blocks and answer.verdict != "yes")
 

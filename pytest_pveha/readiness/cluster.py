@@ -117,7 +117,8 @@ def _cluster_is_named(observer: Observer) -> Answer:
     view = observer.look()
     if view.membership is None:
         return view.unseen()
-    in_cluster, in_inventory = set(view.membership.online), set(observer.site.nodes.names)
+    in_cluster = set(view.membership.online)
+    in_inventory = set(observer.site.nodes.names)
     if in_cluster != in_inventory:
         extra = ", ".join(sorted(in_cluster - in_inventory)) or "none"
         lacking = ", ".join(sorted(in_inventory - in_cluster)) or "none"
@@ -236,7 +237,8 @@ def _lrms(observer: Observer, manager: Manager) -> Answer:
     """Each node's LRM is active or idle. A node that the run keeps out of HA only needs a fresh timestamp."""
     if _is_idle(observer, manager):
         return yes("HA has no resources, so the LRMs are idle")
-    problems, doubt = [], ""
+    problems = []
+    doubt = ""
     for name in observer.site.nodes.names:
         if name == observer.site.kept_out and manager.fresh(name):
             continue
@@ -339,7 +341,8 @@ def _unmoved(observer: Observer) -> Answer:
 @with_manager
 def _services(observer: Observer, manager: Manager) -> Answer:
     """Every HA service is started or stopped, and HA manages every HA guest of the inventory."""
-    site, services = observer.site, manager.services
+    site = observer.site
+    services = manager.services
     # the manager doesn't list ignored resources, and lists disabled ones as stopped (Manager.pm)
     wanted = site.cluster.wanted()
     states = _troubled_states(observer, manager)
@@ -412,7 +415,8 @@ def _current_tasks(observer: Observer) -> list[PveTask]:
     A task that has just ended counts, because HA learns of that a round later.
     """
     cluster = observer.site.cluster
-    now, online = observer.site.clock.now().utc / SECOND, cluster.membership().online
+    now = observer.site.clock.now().utc / SECOND
+    online = cluster.membership().online
     tasks = []
     for task in cluster.recent_tasks(now - FRESH):
         stops_or_starts = task_type(task.type).does & (ChangeKind.DOWN | ChangeKind.STARTED)
@@ -488,7 +492,9 @@ def _daemons(observer: Observer) -> Answer:
     site = observer.site
     wanted = (*_DAEMONS, "corosync-qdevice") if site.layout.device else _DAEMONS
     states = site.nodes.each(lambda node: (node.units.inactive(wanted), node.units.lost_at_boot(wanted)))
-    not_running, starts, findings = [], [], []
+    not_running = []
+    starts = []
+    findings = []
     for name, (inactive, lost_at_boot) in states.items():
         not_running += [f"{unit} on {name}" for unit in inactive]
         if masked := [unit for unit in inactive if lost_at_boot.get(unit) == "masked"]:
@@ -670,7 +676,8 @@ def brought_home(observer: Observer) -> Answer:
 )
 def _clocks(observer: Observer) -> Answer:
     """Each node's clock is within ``CLOCK`` seconds of ours. If the nodes agree with each other, ours is blamed."""
-    wrong_clocks, too_slow_to_tell = [], []
+    wrong_clocks = []
+    too_slow_to_tell = []
     offsets = observer.site.nodes.each(lambda node: node.clock_offset())
     for name, offset in offsets.items():
         # a difference beyond the error of measurement is real

@@ -80,7 +80,8 @@ def apart(copy: RestoredCopy) -> Check:
 
 def untouched(copy: RestoredCopy) -> Check:
     """Return the check that the original hasn't crashed. Others may edit, migrate or restart it."""
-    sid, before = copy.of.sid, copy.original
+    sid = copy.of.sid
+    before = copy.original
 
     def ask(observer: Observer) -> Answer:
         now = original(observer, copy.of)
@@ -101,11 +102,15 @@ def untouched(copy: RestoredCopy) -> Check:
 
 def _starts_and_ends(observer: Observer, copy: RestoredCopy) -> list[PveTask]:
     """Return the tasks and power-offs that started or stopped the original on its former node during the restore."""
-    site, sid, before = observer.site, copy.of.sid, copy.original
-    now, since = site.clock.now().utc / SECOND, int(before.seen) * SECOND
+    site = observer.site
+    sid = copy.of.sid
+    before = copy.original
+    now = site.clock.now().utc / SECOND
+    since = int(before.seen) * SECOND
     tasks = []
     for listed in site.cluster.guest_tasks(sid, before.node, max(0.0, before.seen - LONGEST_TASK)):
-        task, kind = as_task(listed, now), task_type(listed.type)
+        task = as_task(listed, now)
+        kind = task_type(listed.type)
         has_started = task.type in STARTS and task.begin >= since
         # a request to HA ends none: HA's own task does
         ends_a_process = ChangeKind.DOWN in kind.does and kind.begun != "to ask HA"
@@ -132,7 +137,8 @@ def same_content(copy: RestoredCopy) -> Check:
 
     def compare(observer: Observer, node: str) -> Answer:
         site = observer.site
-        in_original, in_copy = site.inside(copy.of.sid, node), site.inside(copy.sid, copy.node)
+        in_original = site.inside(copy.of.sid, node)
+        in_copy = site.inside(copy.sid, copy.node)
         windows = in_copy.is_windows()
         if not copy.file or (windows and copy.file.startswith("/")):  # a path for Linux guests doesn't apply
             return _same_system_files(site.clock, in_original, in_copy, windows=windows)

@@ -50,14 +50,16 @@ LEFT_DEVICE = define(
 )
 def needs(observer: Observer, nodes: Nodes) -> Answer:
     """HA starts a guest on any node that its rules allow, without checking what else the guest needs there."""
-    site, view = observer.site, observer.look()
+    site = observer.site
+    view = observer.look()
     if view.manager is None:
         return view.unseen()
     homes = view.manager.homes(site.guests.sids)
     site_needs = Needs(site)
     hardware = site.cluster.hardware_of(homes)
     nodes.answering(guest_process.links)  # reads all nodes at once; the pass caches that for ``troubles``
-    unseen, left_to_hooks = [], []
+    unseen = []
+    left_to_hooks = []
     for sid in homes:
         for kind, mapping in site_needs.hidden_mappings(hardware[sid]):
             unseen.append(NO_RIGHT(sid, what=f"{kind} mapping {mapping}", privilege="Mapping.Audit"))
@@ -67,7 +69,10 @@ def needs(observer: Observer, nodes: Nodes) -> Answer:
         good += f"; not checked, because a hook may create it: {', '.join(left_to_hooks)}"
 
     def ask(may: Places) -> Answer:
-        missing, left_data, unconfirmed, left_devices = [], [], [], []
+        missing = []
+        left_data = []
+        unconfirmed = []
+        left_devices = []
         for sid, home in homes.items():
             for node in sorted(allowed_nodes(may, sid, nodes.names)):
                 lacking = [(sid, why) for why in site_needs.missing(hardware[sid], home, node)]

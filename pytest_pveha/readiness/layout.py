@@ -45,7 +45,8 @@ def _votes(observer: Observer) -> Answer:
     expected = max(node.votes().expected for node in site.nodes)
     of_device = expected - of_nodes
     needed = expected // 2 + 1
-    shortfalls, rooms = [], []
+    shortfalls = []
+    rooms = []
     for room, names in site.layout.rooms.items():
         of_room = sum(votes.get(name, 0) for name in names)
         rooms.append(f"{room} {of_room}")
@@ -188,7 +189,8 @@ def _power(observer: Observer) -> Answer:
     if without_ups := [feed for feed in feeds if feed not in layout.ups]:
         return wrong(UNDECLARED(what=f"which UPS is behind {_list(without_ups)}", keys=f"feeds.{without_ups[0]}.ups"))
 
-    problems, seen = [], []
+    problems = []
+    seen = []
     only_ups_of: dict[str, list[str]] = {layout.ups[feed]: [] for feed in feeds}
     for name, node_feeds in layout.feeds.items():
         upses = sorted({layout.ups[feed] for feed in node_feeds})
@@ -224,7 +226,8 @@ def _across_rooms(layout: Layout, only_ups_of: Mapping[str, list[str]]) -> list[
 )
 def _fits(observer: Observer) -> Answer:
     """Each room has enough memory and processors for the other's HA guests."""
-    site, cluster = observer.site, ClusterState(observer.site)
+    site = observer.site
+    cluster = ClusterState(observer.site)
     cores = site.cluster.processors()  # of nodes and of guests
     if absent := [name for name in site.nodes.names if name not in cluster.loads]:
         return cant_tell(f"{', '.join(absent)} doesn't report its memory")

@@ -44,7 +44,8 @@ def ways(observer: Observer, nodes: Nodes) -> Answer:
     address_or_error = site.nodes.tried(
         lambda node: migration.address(node, network) if network else cluster_addresses.get(node.name)
     )
-    addresses, problems = {}, []
+    addresses = {}
+    problems = []
     for name, address in address_or_error.items():
         if isinstance(address, ProtocolError):  # the node has answered, and has no address in that network
             problems.append(str(address))

@@ -107,7 +107,8 @@ def _declared_for_corosync(layout: Layout, links: int) -> set[str]:
 def corosync_dedicated(observer: Observer) -> Answer:
     """Corosync's preferred link shares no NIC with storage or migration traffic. A fallback link may do so."""
     site = observer.site
-    rings, preferred = _rings(observer), site.cluster.preferred_link()
+    rings = _rings(observer)
+    preferred = site.cluster.preferred_link()
     heavy_traffic = _HeavyTraffic(observer)
     wirings = site.nodes.each(wiring)
     traffic = site.nodes.each(lambda node: list(heavy_traffic.on(node, wirings[node.name])))
@@ -170,7 +171,8 @@ class _HeavyTraffic:
 )
 def corosync_bond_mode(observer: Observer) -> Answer:
     """No corosync link goes over a bond in a mode that is advised against. An unknown mode or NIC is "can't tell"."""
-    rings, code = _rings(observer), corosync_bond_mode.code
+    rings = _rings(observer)
+    code = corosync_bond_mode.code
     nodes_by_bond: dict[tuple[str, str], list[str]] = {}
     unknown = []
     for name, wired in observer.site.nodes.each(wiring).items():
@@ -183,7 +185,8 @@ def corosync_bond_mode(observer: Observer) -> Answer:
         if not links or not all(wired.cards(link) for link in links):
             unknown.append(name)
 
-    findings, seen = [], []
+    findings = []
+    seen = []
     for (bond, mode), nodes in sorted(nodes_by_bond.items()):
         seen.append(f"{bond} ({mode})")
         if mode in ADVISED_AGAINST:
@@ -211,7 +214,8 @@ def bond_switches(observer: Observer) -> Answer:
     rings = site.cluster.link_addresses()
     on_one_switch: dict[tuple[str, str, str], list[str]] = {}  # by the bond, its switch, and how we know that
     unbonded_bridges: dict[str, list[str]] = {}
-    on_several, unknown = set[str](), set[str]()
+    on_several = set[str]()
+    unknown = set[str]()
     for name, wired in site.nodes.each(wiring).items():
         node_bonds = bonds.bonds_among(name, {link: wired.kind(link) for link in wired.links})
         if not node_bonds:

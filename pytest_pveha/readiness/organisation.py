@@ -83,7 +83,8 @@ def _switches_apart(bmc: Network | None, others: Mapping[str, Network]) -> Answe
         return wrong(UNDECLARED(what="which switch the BMCs use", keys="networks.bmc.switch"))
     if not others:
         return wrong(UNDECLARED(what="which switches the production networks use", keys="networks.NAME.switch"))
-    sharing, undeclared = [], []
+    sharing = []
+    undeclared = []
     for name in sorted(others):
         if common := set(others[name].switch).intersection(bmc.switch):
             sharing.append(f"{name} over {', '.join(sorted(common))}")
@@ -104,7 +105,8 @@ def runbook(inventory: InventoryFile) -> Check:
     def ask(observer: Observer) -> Answer:
         if block is None:
             return wrong(NO_RUNBOOK())
-        path, today = inventory.file(block.runbook), date_of(observer.site.clock)
+        path = inventory.file(block.runbook)
+        today = date_of(observer.site.clock)
         return known(path, block.acknowledged_by, block.acknowledged_on, block.revalidate_every, today)
 
     return Check.of(STALE_RUNBOOK, "Current runbook", RUNBOOK, ask)

@@ -67,7 +67,9 @@ def late_storage(observer: Observer) -> Answer:
     """
     site = observer.site
     outside = {name for name, storage in site.storages.defined().items() if _is_outside(storage)}
-    cluster, wanted, resources = ClusterState.of_pass(site), site.cluster.wanted(), site.cluster.ha_rules().resources
+    cluster = ClusterState.of_pass(site)
+    wanted = site.cluster.wanted()
+    resources = site.cluster.ha_rules().resources
     sids = [sid for sid in site.guests.sids if outside and wanted.get(sid) == "started" and sid in cluster.guests]
     read = cluster.read_hardware(sids)
     fewest_starts: dict[str, int] = {}

@@ -51,7 +51,8 @@ def quiet(tested: float, began: float) -> Check:
 @needs_proxmox
 def _were_quiet(observer: Observer, since: float, until: float) -> Answer:
     """Search each node's watchdog-mux journal for alarms after its last test. The moments are epoch s of our clock."""
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
+    deadline = observer.site.clock.deadline
     offsets = site.nodes.each(lambda node: node.clock_offset(deadline(_PATIENCE)).offset)
     logs = site.nodes.each(lambda node: whole_journal(node, since + offsets[node.name], deadline(_PATIENCE), _MUX))
     alarms = {name: list(filter(_is_alarm, lines)) for name, lines in logs.items()}

@@ -76,7 +76,8 @@ def both_ways(observer: Observer) -> Answer:
     """HA still recovers such a guest, so the site doesn't fail. But a test could strand it on a newer node, or let an
     older one drop its identity."""
     site = observer.site
-    versions, findings = site.versions(), []
+    versions = site.versions()
+    findings = []
     if len(set(versions.values())) > 1:
         rules = site.cluster.ha_rules()
         allowed = rules.candidates()

@@ -40,7 +40,8 @@ def not_responding(observer: Observer, guests: Sequence[Guest], code: Code) -> l
         answers[probe.name] = answer, saw or PLAINLY[answer]
         guest_of[probe.name] = probe.subject
 
-    silent, unasked = [], []
+    silent = []
+    unasked = []
     for name, (answer, saw) in sorted(answers.items()):
         sid = guest_of[name]
         if answer == "bad":

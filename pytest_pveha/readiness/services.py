@@ -149,7 +149,8 @@ def _locate(observer: Observer, needed: list[NeededService]) -> Places:
     The guests' configurations and the MAC addresses that answer the nodes come first. Only for what is left, the guests
     are asked for their addresses.
     """
-    site, places = observer.site, Places()
+    site = observer.site
+    places = Places()
     addresses = sorted(set(chain.from_iterable(service.addresses for service in needed)))
     if not addresses:
         return places

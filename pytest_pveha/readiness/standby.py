@@ -218,7 +218,8 @@ class _Tier:
             yield obstacle
             return
         contents = self._takeover.saved(sid).contents
-        settings, name = contents.settings, self._takeover.block.guests[sid].name
+        settings = contents.settings
+        name = self._takeover.block.guests[sid].name
         if name and contents.name and name != contents.name:
             yield OTHER_NAME(sid, name=contents.name)
         if not can_respond(sid, settings):
@@ -246,7 +247,8 @@ class _Tier:
         usable_nodes = set(chain(*places.values()))
         memory = {node: figures for node, figures in self._takeover.site.memory().items() if node in usable_nodes}
         free = {node: total - used for node, (total, used) in memory.items()}
-        configured, least = {}, {}
+        configured = {}
+        least = {}
         for sid in places:
             settings = self._takeover.saved(sid).contents.settings
             configured[sid] = configured_memory(settings)
@@ -263,12 +265,14 @@ class _Tier:
 
     def has_space(self, _: Observer) -> Answer:
         """The guests' disks must fit on the target storage. If that depends on thin provisioning, we can't tell."""
-        takeover, nodes_by_guest = self._takeover, self._places()
+        takeover = self._takeover
+        nodes_by_guest = self._places()
         storage = takeover.storage(takeover.terms.storage)
         nodes = sorted(set(chain(*nodes_by_guest.values())))
         allowed: dict[str, list[str]] | None = nodes_by_guest
         if storage.shared:  # all nodes show the same space, and every guest can use it
-            nodes, allowed = nodes[:1], None
+            nodes = nodes[:1]
+            allowed = None
         free = {node: takeover.free_space(node) for node in nodes}
         needed = {sid: takeover.size(sid) for sid in nodes_by_guest}
         figures = self._figures(needed, sum(free.values()))

@@ -106,7 +106,8 @@ def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
     """Return whether each HA guest finds its disks on all nodes that it ``may`` run on."""
     site = observer.site
     homes = manager.homes(site.guests.sids)
-    hardware, jobs = site.cluster.hardware_of(homes), cache(site.replication.jobs)
+    hardware = site.cluster.hardware_of(homes)
+    jobs = cache(site.replication.jobs)
     defined = site.storages.defined() if any(map(_on_storages, hardware.values())) else {}
 
     def replica_nodes(sid: str) -> set[str]:
@@ -411,11 +412,14 @@ def _replica_rpo(observer: Observer, manager: Manager, may: Places) -> Answer:
     if not homes and not promises_replicas:
         return yes("no HA guest is replicated")
     jobs_by_node = {node: site.replication.on(node).values() for node in sorted(set(homes.values()))}
-    too_seldom, without_job, lags = [], [], []
+    too_seldom = []
+    without_job = []
+    lags = []
     for sid, home in homes.items():
         jobs = [job for job in jobs_by_node[home] if sid.endswith(f":{job.vmid}") and not job.disabled]
         if jobs:
-            lag, rpo = worst_lag(site, jobs, may.get(sid, site.nodes.names)), site.replica_rpo[sid]
+            lag = worst_lag(site, jobs, may.get(sid, site.nodes.names))
+            rpo = site.replica_rpo[sid]
             lags.append(lag.seconds)
             if lag.seconds > rpo:
                 too_seldom.append(replica_rpo.code(sid, str(lag), rpo=rpo, schedule=lag.job.schedule))
@@ -493,7 +497,8 @@ def pools_whole(observer: Observer) -> Answer:
     if defined and not local:
         return yes("no storage is on ZFS")
     with_zfs = [node for node in site.nodes.names if any(storage.on(node) for storage in local)]
-    count, damaged = 0, []
+    count = 0
+    damaged = []
     for node, pools in site.nodes.named(with_zfs).each(lambda node: site.storages.pools(node.name)).items():
         count += len(pools)
         damaged += [(node, f"{pool} is {health}") for pool, health in pools.items() if health != "ONLINE"]

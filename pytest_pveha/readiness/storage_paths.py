@@ -194,7 +194,8 @@ def luns_alike(observer: Observer, seen: _Seen) -> Answer:
     if not storages:
         return Answer("not_there", f"{seen.names} doesn't name its LUNs, and may map them only where a guest runs")
     below_an_lvm = {storage.base for storage in storages}
-    lacking, differing = [], []
+    lacking = []
+    differing = []
     for storage in storages:
         sans = {node: san for node, san in seen.sans.items() if storage.on(node)}
         if storage.type == LVM:
@@ -259,9 +260,14 @@ def paths_work(observer: Observer, seen: _Seen) -> Answer:
     luns = list(seen.luns())
     best_by_wwid = _most_working_paths(luns)
 
-    last_path, last_path_if_used, reduced, vanished, single = [], [], [], [], []
+    last_path = []
+    last_path_if_used = []
+    reduced = []
+    vanished = []
+    single = []
     for node, lun, owners in luns:
-        name, path_count = _lun_in_words(lun, owners), len(lun.paths)
+        name = _lun_in_words(lun, owners)
+        path_count = len(lun.paths)
         configured = max(lun.expected, *(storage.portals for storage in owners))
         best_node, most_paths = best_by_wwid[lun.wwid]
         if down := [str(path) for path in lun.paths if not path.works]:
@@ -309,7 +315,8 @@ def _most_working_paths(luns: list[tuple[str, Lun, list[Defined]]]) -> dict[str,
 @_of_sans
 def lvm_on_multipath(observer: Observer, seen: _Seen) -> Answer:
     """A LUN with several paths and no multipath device fails if LVM surely uses it, and otherwise warns."""
-    used_by_lvm, unmapped = [], []
+    used_by_lvm = []
+    unmapped = []
     for node, lun, owners in seen.luns():
         if lun.device or len(lun.paths) < 2:  # ``device`` is its multipath device
             continue
@@ -336,7 +343,8 @@ def lvm_on_multipath(observer: Observer, seen: _Seen) -> Answer:
 def queueing(observer: Observer, seen: _Seen) -> Answer:
     """Each multipath device queues for as long as a failover takes, by ``storages.NAME.failover.outage``."""
     failovers = observer.site.failovers
-    too_short, settings = [], set()
+    too_short = []
+    settings = set()
     for node, lun, owners in seen.luns():
         if not lun.device:
             continue
@@ -371,7 +379,8 @@ def _queues(lun: Lun) -> str:
 @_of_sans
 def paths_apart(observer: Observer, seen: _Seen) -> Answer:
     """Warn of a LUN whose paths all use the same NIC or HBA port. A path whose NIC isn't shown may use any."""
-    over_one, seen_ports = [], set[str]()
+    over_one = []
+    seen_ports = set[str]()
     for node, lun, owners in seen.luns():
         if len(lun.paths) < 2:
             continue

@@ -40,7 +40,8 @@ MOST = 5000
 SHOWN = 5
 """How many kinds of unknown errors an answer names."""
 
-BEFORE, AFTER = 120.0, 600.0
+BEFORE = 120.0
+AFTER = 600.0
 """Seconds before and after a node leaves or joins in which its shutdown or boot explains lines."""
 
 _MEMBERS = re.compile(r"was formed\. Members (?:left|joined)")
@@ -82,7 +83,8 @@ def warnings(observer: Observer) -> Answer:
 
     A yes also lists what else the logs have warned of since the last run, for a week at most.
     """
-    since, until = untested_since(observer.tested, observer.opened), observer.opened
+    since = untested_since(observer.tested, observer.opened)
+    until = observer.opened
     logs, why_unread = _read_all(observer, since, until)
     failing = []
     for name, log in logs.items():
@@ -92,7 +94,8 @@ def warnings(observer: Observer) -> Answer:
         findings.append(warnings.code.unknown(f"the log of {name} couldn't be read", name, why))
     if findings:
         return wrong(*findings)
-    remarks, reach = _remarks(logs), _reach(logs, since)
+    remarks = _remarks(logs)
+    reach = _reach(logs, since)
     return yes(f"{reach}: {'; '.join(remarks)}" if remarks else f"{reach} none warns of anything")
 
 
@@ -119,7 +122,8 @@ def _remarks(logs: Mapping[str, Log]) -> list[str]:
 @needs_proxmox
 def early_warnings(observer: Observer) -> Answer:
     """No node's log has a known warning since the last run, a week at most, that no test or planned work explains."""
-    since, until = untested_since(observer.tested, observer.opened), observer.opened
+    since = untested_since(observer.tested, observer.opened)
+    until = observer.opened
     logs, why_unread = _read_all(observer, since, until)
     signs = []
     for name, lines in unexplained({name: log.known for name, log in logs.items()}).items():
@@ -253,7 +257,8 @@ class _UnknownError:
         return min(line.at for line in self.lines)
 
     def __str__(self) -> str:
-        nodes, count = ", ".join(sorted(self.nodes)), _times(len(self.lines))
+        nodes = ", ".join(sorted(self.nodes))
+        count = _times(len(self.lines))
         return f"unknown error on {nodes} since {moment(self.began)} ({count}): {quoted(self.lines[-1])}"
 
 

@@ -83,7 +83,8 @@ def _avoidable(site: Site, without: set[str]) -> list[tuple[str, str]]:
 
     It covers the guests that a run may move, except those in ``without``.
     """
-    facts, pairs = MoveFacts(site), []
+    facts = MoveFacts(site)
+    pairs = []
     sids = [sid for sid, row in moved_guests(site).items() if row.node in site.nodes.names and sid not in without]
     facts.read_hardware(sids)
     for sid in sids:

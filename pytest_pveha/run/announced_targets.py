@@ -123,13 +123,15 @@ class AnnouncedTargets:
 
         ``losses`` is how many nodes the test may take at once, and ``in_a_row`` how often it may do that.
         """
-        footprint, targets = self._footprint, self._targets()
+        footprint = self._footprint
+        targets = self._targets()
         if footprint.resets_all_nodes:
             return
         if not targets and footprint.losses <= 1:  # the plan has announced every node
             return
         if footprint.losses <= 1 and self._in_a_row == 1 and not nodes <= targets:
-            others, announced = ", ".join(sorted(nodes - targets)), ", ".join(sorted(targets))
+            others = ", ".join(sorted(nodes - targets))
+            announced = ", ".join(sorted(targets))
             _refuse(
                 f"{fault.kind} would hit {others}, but the plan announced only {announced}",
                 "give the test in_a_row=2 for one node after the other, or the mark needs(losses=2) for two at once",

@@ -110,7 +110,8 @@ def _signed(
     except BadSignature as error:
         raise BadSignature(f"the approval does not hold: {error}; have the plan approved (again)") from None
     parts = sshsig.parse(signature)
-    identity, signer = names[0], inventory.model.evidence.signer
+    identity = names[0]
+    signer = inventory.model.evidence.signer
     try:
         key = sealing_key()
         is_same_key = key is not None and sshsig.public_key(key) == parts.key_blob

@@ -59,7 +59,8 @@ def coming_backups(observer: Observer, not_before: float, within: float) -> list
     Raises:
         SiteError: the cluster doesn't tell its jobs or its tasks.
     """
-    cluster, now = observer.site.cluster, observer.site.clock.now().utc / SECOND
+    cluster = observer.site.cluster
+    now = observer.site.clock.now().utc / SECOND
     starts: list[float] = []
     while len(starts) < _MOST_STARTS and (job := due(observer, within, not_before)):
         starts.append(job.begins - now)
@@ -115,7 +116,8 @@ def wait_for_backups(
 
 def own_job_within(observer: Observer, node: str, within: float) -> BackupJob | None:
     """Return a job that runs only on that node, and begins within so many seconds. It skips guests that are away."""
-    cluster, now = observer.site.cluster, observer.site.clock.now().utc / SECOND
+    cluster = observer.site.cluster
+    now = observer.site.clock.now().utc / SECOND
     with observer.tolerating("when the cluster's backup jobs begin isn't known", SiteError):
         for job in cluster.backup_jobs() if cluster.proxmox else ():
             if job.node == node and job.begins - now < within:

@@ -107,7 +107,8 @@ class ClusterHold:
         pause = RENEW if only_reads and self._was_ours else AGAIN
         if since_renewal < RENEW or clock.now().mono - self._asked_at < pause * SECOND:
             return None
-        self._asked_at, self._was_ours = clock.now().mono, False
+        self._asked_at = clock.now().mono
+        self._was_ours = False
         try:
             self._lease.renew(self._site.cluster.shunned, only_look=only_reads)
         except SiteBusy as busy:

@@ -34,7 +34,8 @@ class ConsentNote:
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> ConsentNote:
         owners = {entry: [KnownGuest(*guest) for guest in guests] for entry, guests in data["owners"].items()}
-        at, not_before = float(data["at"]), float(data["not_before"])
+        at = float(data["at"])
+        not_before = float(data["not_before"])
         return cls(data["cluster"], data["simulated"], at, not_before, owners, dict(data["present"]))
 
     def has_begin_of(self, consent: Consent) -> bool:

@@ -206,7 +206,8 @@ def _first_holders(entry: str, runs: Iterable[EarlierRun]) -> list[KnownGuest]:
 
 def _todays_guests(site: Site, owners: _Owners) -> list[KnownGuest]:
     """Return the guests that have an entry's number or name, or the number of an owner."""
-    rows, online = site.cluster.guests(), site.cluster.online_nodes()
+    rows = site.cluster.guests()
+    online = site.cluster.online_nodes()
     former_ids = {owner.sid for guests in owners.values() for owner in guests}
     guests = [KnownGuest(sid, row.name) for sid, row in sorted(rows.items()) if not row.template]
     guests = [guest for guest in guests if guest.sid in former_ids or any(map(guest.matches, owners))]

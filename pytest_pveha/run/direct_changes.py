@@ -128,7 +128,8 @@ class DirectChanges:
 
     def undo(self) -> None:
         """Undo the changes that have an undo of their own. Raises HealFailed, and leaves the rest to ``pveha heal``."""
-        undos, self._undos = self._undos, []
+        undos = self._undos
+        self._undos = []
         undo_all(self._observer, undos)
 
     def _guarded_method(self, method: Callable[..., Any], name: str, change: ChangeRule) -> Callable[..., Any]:

@@ -28,7 +28,8 @@ class Ending:
         if error is None:
             return cls("passed", None, "")
         if isinstance(error, KeyboardInterrupt):
-            outcome, reason = "interrupted", why or str(error) or "a signal ended the run"
+            outcome = "interrupted"
+            reason = why or str(error) or "a signal ended the run"
         else:
             outcome = "skipped" if isinstance(error, pytest.skip.Exception) else "failed"
             reason = str(error) or type(error).__name__

@@ -27,7 +27,8 @@ from pytest_pveha.terms.permissions import KEEP_RUNNING, RESTART_TAG
 UPDATE_TARGETS = 3
 """How many nodes an update fills with a node's guests before it uses others. A test guest tries each route twice."""
 
-MEMORY_LIMIT, CPU_LIMIT = 0.8, 0.5
+MEMORY_LIMIT = 0.8
+CPU_LIMIT = 0.5
 """The shares of their memory and processors up to which we fill a few targets. Guests grow before they move, and
 every second processor may be only a hyper-thread."""
 
@@ -103,9 +104,12 @@ class Evacuations:
         preferred: Collection[str] = (),
     ) -> None:
         """Prepare to plan how each node's production guests leave it. ``own`` are the run's test guests."""
-        self._inventory, self._site, self._own = inventory, site, own
+        self._inventory = inventory
+        self._site = site
+        self._own = own
         self._assume_shutdowns = assume_shutdowns
-        self._at_once, self._found_software = at_once, found or {}
+        self._at_once = at_once
+        self._found_software = found or {}
         self._failed_shutdowns = failed_shutdowns or {}
         self._preferred = preferred
         self.allowed = allowed or Allowance(inventory.may_stop_for_memory, inventory.may_restart)
@@ -190,11 +194,13 @@ class Evacuations:
 
     def _enough_of(self, targets: list[str], node: str) -> list[str]:
         """Return the first targets that together have room for the node's guests; all if they don't."""
-        state, loads = self.facts.state, self.facts.loads
+        state = self.facts.state
+        loads = self.facts.loads
         if not loads.keys() >= {*targets}:
             return targets
         guests = [row for sid, row in state.guests.items() if state.running.get(sid) == node]
-        memory_left, cpus_left = float(sum(map(needs, guests))), sum(row.busy for row in guests)
+        memory_left = float(sum(map(needs, guests)))
+        cpus_left = sum(row.busy for row in guests)
         for count, target in enumerate(targets, 1):
             total, used = state.memory[target]
             memory_left -= max(0, MEMORY_LIMIT * total - used)
@@ -273,7 +279,8 @@ class Evacuations:
 
     def _with_tag(self, why: Finding, emptied: Evacuation, stops: Sequence[str]) -> Finding:
         """Advise a tag if the consent has the one for restarts, and these guests are containers that only restart."""
-        consent, found = self._inventory.written.consent, self._inventory.found or {}
+        consent = self._inventory.written.consent
+        found = self._inventory.found or {}
         if consent is None or f"tag:{RESTART_TAG}" not in consent.clean_stops:
             return why
         if any(sid in emptied.shutdowns or sid not in found for sid in stops):

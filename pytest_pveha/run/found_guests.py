@@ -55,7 +55,8 @@ def unmatched(inventory: InventoryFile) -> Iterator[str]:
 def find_guests(written: Inventory, site: Site) -> Found:
     """Return the cluster's guests without templates and test guests, and the listed ones that are retired."""
     _require_pools(written, site)
-    rows, wanted = site.cluster.guests(), site.cluster.wanted()
+    rows = site.cluster.guests()
+    wanted = site.cluster.wanted()
     replicated = _replicated(written, site)
     found = {}
     for sid, row in rows.items():

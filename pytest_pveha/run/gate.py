@@ -76,7 +76,8 @@ def _as_refusal(finding: Finding) -> Finding:
 
 def site_terms(inventory: InventoryFile, gate: Gate | None = None) -> Terms:
     """Return the settings for the safety check before a fault. They let any guest go down with its node."""
-    device, consent = inventory.model.quorum_device, inventory.model.consent
+    device = inventory.model.quorum_device
+    consent = inventory.model.consent
     gate = gate or Gate()
     return Terms(
         permitted=None,

@@ -165,7 +165,9 @@ class Guard:
             PreflightRefused: the fault would hit such a guest.
             SiteError: we couldn't read which guests run on a node.
         """
-        inventory, reach, site = self._inventory, fault.reach, self._observer.site
+        inventory = self._inventory
+        reach = fault.reach
+        site = self._observer.site
         # a run that doesn't empty nodes may crash any guest, so none is protected
         if not empties_nodes(inventory.production):
             return

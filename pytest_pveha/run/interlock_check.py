@@ -33,7 +33,8 @@ def node_losses(inventory: InventoryFile) -> dict[str, Reach]:
 
     A cluster of one node has no such test, so it is asked about a fault that takes no node down.
     """
-    consent, nodes = inventory.model.consent, list(inventory.model.nodes)
+    consent = inventory.model.consent
+    nodes = list(inventory.model.nodes)
     if len(nodes) < 2:
         return {"a guest": NOTHING}
     if consent is not None and consent.destructive and "all" not in consent.targets:

@@ -30,7 +30,8 @@ class Permission:
 
     def __init__(self, inventory: InventoryFile, found: Snapshot) -> None:
         self._inventory = inventory
-        self._cluster, self._nodes = found.cluster, sorted(found.nodes)
+        self._cluster = found.cluster
+        self._nodes = sorted(found.nodes)
         self._declared: Declared | None = Declared()
         self._too_costly: str | None = None
 

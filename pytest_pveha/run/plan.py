@@ -258,7 +258,8 @@ def _choose_targets(
 
 def _entry(subject: PlannedTest, targets: Sequence[str]) -> PlanEntry:
     """Return the test's entry in the plan. Its targets don't list their guests yet."""
-    declared, footprint = subject.declared or Declared(), subject.footprint
+    declared = subject.declared or Declared()
+    footprint = subject.footprint
     return PlanEntry(
         id=subject.id,
         title=subject.title,
@@ -302,7 +303,8 @@ def _next_masters(inventory: InventoryFile, scene: PlanScene, master: str, subje
     """Return the nodes of which the run makes one CRM master before the test; empty if it needs no other."""
     if subject.role is None or not _hands_over(inventory, subject, [master]):
         return ()
-    nodes, rooms = list(inventory.model.nodes), rooms_of(inventory)
+    nodes = list(inventory.model.nodes)
+    rooms = rooms_of(inventory)
     return leaders(subject.role, nodes, master, scene.busy, rooms, subject.fit, subject.turns)
 
 
@@ -379,7 +381,8 @@ def permitted(inventory: InventoryFile, sid: str) -> bool:
 
 def _down(inventory: InventoryFile, scene: PlanScene, target: str, listed: Collection[str]) -> tuple[HitGuest, ...]:
     """Return the guests that go down with the target, which is a node or a guest."""
-    own, guests = inventory.own_ids, []
+    own = inventory.own_ids
+    guests = []
     itself = scene.guest(target)
     for guest in [itself] if itself else scene.guests_on(target):
         is_permitted = permitted(inventory, guest.id)

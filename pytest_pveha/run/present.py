@@ -96,11 +96,13 @@ def read_site(
         asks_agents: whether to find the VMs without a guest agent.
         reads_services: whether to ask the other guests for services that aren't enabled. That runs programs in each.
     """
-    members, observer = site.cluster.membership(), unrecorded_observer(site)
+    members = site.cluster.membership()
+    observer = unrecorded_observer(site)
     if members.cluster != inventory.model.cluster.name:
         return unseen(inventory, f"the nodes respond as cluster {members.cluster}")
     online = [node for node, is_online in members.online.items() if is_online]
-    runs, unchecked = run_list.on_this_machine(inventory), []
+    runs = run_list.on_this_machine(inventory)
+    unchecked = []
     try:
         runs += run_list.on_the_cluster(site)
     except SiteError as error:
@@ -108,7 +110,8 @@ def read_site(
     installed = software.read(observer)
     if silent := sorted(members.online.keys() - installed.keys()):
         unchecked.append(f"Updates weren't checked on {', '.join(silent)}, because the versions couldn't be read.")
-    guests, work_in_progress = None, ""
+    guests = None
+    work_in_progress = ""
     try:
         if site.cluster.proxmox:
             work_in_progress = _work_in_progress(observer)
@@ -198,7 +201,8 @@ def _checks(
 
 def answer_during_work(result: CheckResult) -> CheckAnswer:
     """Return the answer of a check that was asked while a node was in maintenance, or a guest migrated."""
-    answer, check = CheckAnswer.of(result.row), result.check
+    answer = CheckAnswer.of(result.row)
+    check = result.check
     if not check.needs_every_node:
         return answer
     doubt = check.code.unknown(f"the check “{check.title}” doesn't pass during the present work", "", answer.saw)

@@ -27,7 +27,8 @@ from pytest_pveha.terms.finding import Finding, carried_by
 from pytest_pveha.terms.left_out import WAIVED
 from pytest_pveha.terms.pytest_ids import without_target
 
-_READINESS, _CEPH = "readiness/test_readiness.py::test_", "readiness/test_ceph_readiness.py::test_"
+_READINESS = "readiness/test_readiness.py::test_"
+_CEPH = "readiness/test_ceph_readiness.py::test_"
 _INTERLOCK = "readiness/test_interlock.py::test_interlock_allows_the_loss_of_each_node"
 _TESTS = {
     "site": f"{_READINESS}site_is_ready[{{}}]",
@@ -116,7 +117,8 @@ def _answer(check: Check, observer: Observer) -> Answer:
 
 def _waived(inventory: InventoryFile, test: str, check: Check) -> Answer | None:
     """Return "can't tell" with the waiver's reason if the check's test is waived today; else None."""
-    today, ids = LiveClock().utc().date(), (f"/suites/{test}", f"/suites/{without_target(test)}")
+    today = LiveClock().utc().date()
+    ids = (f"/suites/{test}", f"/suites/{without_target(test)}")
     for waiver in inventory.model.waivers:
         if f"/{waiver.test}".endswith(ids) and today <= waiver.expires:
             why = f"the check “{check.title}” is waived: {waiver.reason}"

@@ -166,7 +166,8 @@ class ResultFiles:
 
     def _environment(self, run: Run) -> dict[str, Any]:
         """Return for environment.json who made the run, on which machine and cluster, and with which software."""
-        evidence, consent = self._inventory.model.evidence, self._inventory.model.consent
+        evidence = self._inventory.model.evidence
+        consent = self._inventory.model.consent
         return {
             "pveha": __version__,
             "build": build(),
@@ -243,7 +244,8 @@ class ResultFiles:
             try:
                 key = stack.enter_context(self._signing_key())
             except (PvehaError, OSError) as error:
-                key, trouble = None, str(error)
+                key = None
+                trouble = str(error)
             try:
                 if key is not None:
                     signer = seal(folder, key, identity)

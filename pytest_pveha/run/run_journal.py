@@ -77,7 +77,8 @@ class RunJournal:
 
     def open(self, opening: RunOpen) -> None:
         """Write the line that opens the run, and then what was written before it."""
-        early, self._early = self._early or (), None
+        early = self._early or ()
+        self._early = None
         opening.write_to(self.write)
         for kind, earlier in early:
             self.write(kind, earlier)

@@ -45,12 +45,16 @@ def without_changes(today: Snapshot, left: TakenOver) -> Snapshot:
     Its node leaves maintenance, moved guests go home, and HA resources get their settings back. Whatever colleagues
     have changed meanwhile stays.
     """
-    nodes, guests, services = dict(today.nodes), dict(today.guests), dict(today.services)
-    wanted, settings = dict(today.wanted or {}), dict(today.settings)
+    nodes = dict(today.nodes)
+    guests = dict(today.guests)
+    services = dict(today.services)
+    wanted = dict(today.wanted or {})
+    settings = dict(today.settings)
     configuration = {part: dict(items) for part, items in today.configuration.items()}
     for change in left.changes:
         if isinstance(change, Maintained):
-            nodes[change.node], settings[IN_MAINTENANCE] = "online", NOTHING
+            nodes[change.node] = "online"
+            settings[IN_MAINTENANCE] = NOTHING
         elif isinstance(change, Moved):
             for places in (guests, services):
                 if change.sid in places:

@@ -49,7 +49,8 @@ class StopRequests:
         return self._asked_on_a_node() if here is None else _typed(here)
 
     def _window_ends(self) -> str | None:
-        consent, left = self._inventory.model.consent, time_for_tests(self._inventory)
+        consent = self._inventory.model.consent
+        left = time_for_tests(self._inventory)
         if consent is None or left is None or left >= 0:
             return None
         if consent.window is not None:
@@ -58,7 +59,8 @@ class StopRequests:
 
     def _asked_on_a_node(self) -> str | None:
         """Look for a ``pveha stop`` on one node, in turn, and return its reason. Skip nodes that may be down."""
-        site, clock = self._site, self._site.clock
+        site = self._site
+        clock = self._site.clock
         names = [name for name in site.nodes.names if name not in site.cluster.shunned]
         if not names or (self._ask_again is not None and not self._ask_again.expired()):
             return None

@@ -59,7 +59,8 @@ class Watching:
         Raises:
             Unrecorded: the journal ends early.
         """
-        run, error = self._run, None
+        run = self._run
+        error = None
         try:
             run.begin(UPDATE, TITLE, 0.0)
             self._watch()
@@ -75,7 +76,8 @@ class Watching:
 
     def _watch(self) -> None:
         """Observe the site during the update and until it is at rest, then repeat the checks unless interrupted."""
-        run, command = self._run, self._command
+        run = self._run
+        command = self._command
         objectives = Objectives(run.declared, UPDATE)
         for finding in warnings_of(run.versions):
             self._say(f"warning: {finding.text}")
@@ -93,7 +95,8 @@ class Watching:
 
     def _follow(self, update: Update) -> None:
         """Start the command, and look at the site until the update is over."""
-        run, command = self._run, self._command
+        run = self._run
+        command = self._command
         end = None if self._seconds is None else run.clock.deadline(self._seconds)
         if command is not None:
             self._say(f"watching while {command.program} runs")

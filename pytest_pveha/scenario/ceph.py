@@ -27,7 +27,8 @@ from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.durations import length
 
-WINDOW, PATIENCE = 600.0, 1800.0
+WINDOW = 600.0
+PATIENCE = 1800.0
 """We wait for the end of a rebuild that should take at most ``WINDOW`` seconds, and give it ``PATIENCE``: the rate of
 the prediction is only assumed."""
 
@@ -152,7 +153,8 @@ def progress(seconds: float) -> Condition:
         peak = max(peak, lacking)  # the count grows while groups still peer
         if now - begin < seconds * SECOND or lacking >= peak:
             return no(f"{lacking} copies lacking, {peak} at most")
-        made, elapsed = peak - lacking, (now - begin) / SECOND
+        made = peak - lacking
+        elapsed = (now - begin) / SECOND
         return yes(f"{made} copies made in {elapsed:.0f} s, {made / elapsed:.1f} a second; {lacking} to go")
 
     return Condition(f"it is rebuilt for {length(seconds)}", ask, limit=seconds + SLACK)

@@ -48,7 +48,8 @@ from pytest_pveha.terms.expectations import NO_PROGRAMS
 from pytest_pveha.terms.finding import Finding, carried_by, define
 from pytest_pveha.terms.refusals import NETWORK_OPEN, NO_FREE_ID, SITE_CHANGING, refusal
 
-TRIES, PAUSE = 20, "1 min"
+TRIES = 20
+PAUSE = "1 min"
 """How often a restore is tried while a sync, a backup or other work is in its way, and the time between two tries."""
 _NO_ROOM = frozenset({NO_MEMORY.name, NO_SPACE.name, NO_FREE_ID.name})
 
@@ -166,7 +167,8 @@ class Drill:
 
     def _capacity_checks(self) -> list[Check]:
         """Return the checks of memory and space, with the answers from before the first copy."""
-        checks, hindered = [], [turn.step.sid for turn in self._turns if turn.step.hindrance]
+        checks = []
+        hindered = [turn.step.sid for turn in self._turns if turn.step.hindrance]
         for tier in self._takeover.block.tiers:
             for check in checks_of_room(self._takeover, self._objectives, tier, hindered):
                 checks.append(_answered(check, ask(check.ask, self._observer)))
@@ -332,7 +334,8 @@ class Drill:
 
         That fails the guest only if it could reach all other copies. Otherwise we can't tell.
         """
-        answer, sid = turn.command, turn.step.sid
+        answer = turn.command
+        sid = turn.step.sid
         if answer is None or answer.verdict == "yes":
             return
         unreached = [other.step.sid for other in self._turns if other is not turn and not _reaches(turn, other)]

@@ -236,7 +236,8 @@ def _with_premises(footprint: Footprint, faults: Sequence[type[Fault]], *, kills
     A test is cancelled if it relies on something that an earlier test has tried and disproved. ``kills_multiplexer``
     means that the test kills watchdog-mux.
     """
-    tries, relies_on = Premise.NOTHING, _relied_on(footprint, faults)
+    tries = Premise.NOTHING
+    relies_on = _relied_on(footprint, faults)
     for fault in faults:
         tries |= _tried_by(fault)
     if kills_multiplexer:  # without a reset, the node keeps its locks and its guests, so none runs twice

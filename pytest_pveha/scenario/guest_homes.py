@@ -85,7 +85,8 @@ class Homes:
 
         ``text`` names the condition, and ``remark`` adds to what was seen of a guest.
         """
-        kept_together, unknown_rules = self.together, self.rules.untold()
+        kept_together = self.together
+        unknown_rules = self.rules.untold()
 
         def ask(observer: Observer) -> Answer:
             saw = []

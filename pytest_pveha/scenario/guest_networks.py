@@ -133,7 +133,8 @@ def _at_risk(observer: Observer, fault: Fault) -> Iterator[_Network]:
 def _networks_on(observer: Observer, node: str, residents: Sequence[str]) -> Iterable[_Network]:
     """Return the networks of these guests, without those that end on their node."""
     site = observer.site
-    wired, local = wiring(site.nodes[node]), guest_process.unconnected(site.nodes[node])
+    wired = wiring(site.nodes[node])
+    local = guest_process.unconnected(site.nodes[node])
     hardware = in_parallel(residents, lambda sid: site.cluster.hardware(sid, node))
     our_marks = own_marks()
     is_our_node = any(not services.configured(devices.config).isdisjoint(our_marks) for devices in hardware.values())
@@ -146,7 +147,8 @@ def _networks_on(observer: Observer, node: str, residents: Sequence[str]) -> Ite
 
 
 def _may_cut(fault: Fault, network: _Network) -> bool:
-    wired, bridge = network.wiring, network.link.bridge
+    wired = network.wiring
+    bridge = network.link.bridge
     if fault_kind(fault.kind).takes is Takes.NODE_TRAFFIC:
         return wired.has_tunnel(bridge)
     has_unknown_nics = wired.has_tunnel(bridge) or not wired.cards(bridge)  # as with Open vSwitch
@@ -157,7 +159,9 @@ class _Search:
     """Gives networks their ``crossings``."""
 
     def __init__(self, observer: Observer, fault: Fault) -> None:
-        self._observer, self._site, self._fault = observer, observer.site, fault
+        self._observer = observer
+        self._site = observer.site
+        self._fault = fault
         self._listed = {guest.sid: guest for guest in (*self._site.guests, *self._site.without_ha)}
         self._addresses: dict[tuple[str, NicLink], list[str]] = {}
         """What each guest has in each of its networks."""

@@ -190,7 +190,8 @@ class Injection:
 
         One that stalls isn't awaited again. The test's own expectations judge it.
         """
-        faults, self._begun = self._begun, []
+        faults = self._begun
+        self._begun = []
 
         def are_over(observer: Observer) -> Answer:
             kinds = [fault.kind for fault in faults if fault.is_under_way(observer)]
@@ -217,7 +218,8 @@ class Injection:
         A network cut of several nodes may get a short trial first. If the block ends without an error, record the
         fences and the BMCs' new log entries before the heal.
         """
-        fault, victims = pending.fault, pending.request.victims
+        fault = pending.fault
+        victims = pending.request.victims
         self._wait_for_earlier_recoveries(pending)
         if not pending.active_faults:
             self.restarted.before(fault)
@@ -253,7 +255,8 @@ class Injection:
     @contextmanager
     def _announced(self, pending: _PendingFault) -> Iterator[None]:
         """Show the fault as coming, until it is injected or refused. A restore breaks nothing, and isn't shown."""
-        request, coming = pending.request, self._observer.incident.coming
+        request = pending.request
+        coming = self._observer.incident.coming
         if pending.fault.reach.restoring is None:
             targets = f" ({', '.join(request.victims)})" if request.victims else ""
             coming[pending.name] = f"{request.kind.replace('-', ' ')}{targets}"
@@ -289,7 +292,8 @@ class Injection:
 
         Yields whether we had to wait for the watchers. An earlier survey of the site is then too old.
         """
-        fault, victims = pending.fault, pending.request.victims
+        fault = pending.fault
+        victims = pending.request.victims
         majority_remains = 2 * len(pending.total_reach.nodes) < len(self._observer.site.nodes)
         membership_seconds = ring.settles if fault.reach.costs_membership else 0.0
         expected_lines = fault.causes().made_on(
@@ -337,7 +341,8 @@ class Injection:
 
     def _make_trial_cut(self, pending: _PendingFault) -> SiteSurvey:
         """Try the network cut briefly. That takes minutes, so return a new check that the site would survive."""
-        fault, request = pending.fault, pending.request
+        fault = pending.fault
+        request = pending.request
         self._guard.spare(fault)
         self._try_first(request.trial or request.make, f"{pending.name}-trial", unattended=fault.reach.quorum.intended)
         return self._guard.interlock(fault.reach, self._session.active_faults)
@@ -352,7 +357,8 @@ class Injection:
             HarmSeen: the cut did more harm than predicted, and was undone at once.
             PreflightRefused: a dead-man didn't end an unattended cut.
         """
-        observer, clock = self._observer, self._observer.site.clock
+        observer = self._observer
+        clock = self._observer.site.clock
         active_faults = self._session.active_faults
         fault = make(self._dead_men.tag(name))
         trial_end = clock.now().mono + TRIAL * SECOND

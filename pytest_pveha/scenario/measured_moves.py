@@ -37,7 +37,9 @@ class MeasuredMoves:
         addresses: Addresses | None,
     ) -> None:
         """Prepare to watch the evacuation. Only the leaving guests that the inventory gives a probe are measured."""
-        self._observer, self._evacuation, self._objectives = observer, evacuation, objectives
+        self._observer = observer
+        self._evacuation = evacuation
+        self._objectives = objectives
         self._before = before
         self._watch = Watch(observer, run, before, objectives, addresses)
         listed = [*observer.site.guests, *observer.site.without_ha]
@@ -51,7 +53,9 @@ class MeasuredMoves:
         The block must last long enough for the nodes' processes to be read again after its last move.
         The limits are only defaults, so a long downtime warns, and doesn't fail.
         """
-        watch, observer, moved = self._watch, self._observer, self._evacuation.moves
+        watch = self._watch
+        observer = self._observer
+        moved = self._evacuation.moves
         # forgets all earlier readings, so that the journal gets each value anew
         observer.afresh("")
         try:
@@ -79,7 +83,8 @@ class MeasuredMoves:
 
     def _write_claims(self) -> None:
         """Claim that no node was lost, and that each moved guest was down no longer than its kind of move allows."""
-        observer, evacuation = self._observer, self._evacuation
+        observer = self._observer
+        evacuation = self._evacuation
         AuditLine(self.name, "yes", counted(len(evacuation.guests), "guest"), ()).write_to(observer.write)
         claims = Claims(observer)
         # this object stands for the audit of that name, which a lost node fails

@@ -94,7 +94,8 @@ class Objectives:
         """Milliseconds."""
         self.fence_margin = block.fence_margin
         self.fence_path = preferred(block, "fence_path")
-        self.rtt, self.jitter = block.rtt * 1000, preferred(block, "jitter", 1000)
+        self.rtt = block.rtt * 1000
+        self.jitter = preferred(block, "jitter", 1000)
         """Milliseconds, between rooms."""
         self.rtt_tiebreaker = preferred(block, "rtt_tiebreaker", 1000)
         """Milliseconds, to the quorum device's machine."""

@@ -72,9 +72,12 @@ def policy_of(
         SiteError: the site has a policy that this version does not know.
     """
     name = policy_name(site)
-    others, home = site.nodes - {victim}, Nodes([victim])
-    unfenced, is_shut_down = nodes.not_fenced(victim), ha.shut_down(victim)
-    at_home, elsewhere = ha.started(guests, on=home), ha.started(guests, on=others)
+    others = site.nodes - {victim}
+    home = Nodes([victim])
+    unfenced = nodes.not_fenced(victim)
+    is_shut_down = ha.shut_down(victim)
+    at_home = ha.started(guests, on=home)
+    elsewhere = ha.started(guests, on=others)
     anywhere = ha.started(guests, on=site.nodes)
     returned = homes_of(site).returned(guests, victim)
     # the first three conditions of a promise hold as the node goes down, while it is away, and after its return
@@ -96,7 +99,8 @@ def policy_of(
         raise SiteError(f"the shutdown policy is {name!r}; this version knows {', '.join(POLICIES)}")
     of_power_off = {Handling.MIGRATED: moved, Handling.FROZEN: frozen, Handling.RECOVERED: recovered}
     of_reboot = of_power_off | {Handling.RECOVERED: recovered_unless_back}
-    on_reboot, on_power_off = of_reboot[POLICIES[name].on_reboot], of_power_off[POLICIES[name].on_power_off]
+    on_reboot = of_reboot[POLICIES[name].on_reboot]
+    on_power_off = of_power_off[POLICIES[name].on_power_off]
     # a guest that goes down with its node fails the test only if it had to migrate; otherwise it warns
     if must_migrate or name == MIGRATE:
         return Policy(name, on_reboot, on_power_off, moved, not_moved(guests, victim, name))

@@ -15,7 +15,8 @@ from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.scenario.site_ceph import SiteCeph
 from pytest_pveha.scenario.site_guests import SiteGuests
 
-BRIEF_WATCH, LONG_WATCH = 20, 240
+BRIEF_WATCH = 20
+LONG_WATCH = 240
 """Seconds in which we watch for relapses."""
 
 

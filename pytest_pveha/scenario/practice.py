@@ -39,8 +39,10 @@ class Practice:
 
     def __init__(self, observer: Observer, inventory: InventoryFile, victim: Node, lost: Guests) -> None:
         """Build the operator's steps for the victim's replicated test guests. Skip the test if there are none."""
-        site, test_guests = observer.site, Guests(guest for guest in lost if guest.test_guest)
-        self._observer, self._is_ignored = observer, False
+        site = observer.site
+        test_guests = Guests(guest for guest in lost if guest.test_guest)
+        self._observer = observer
+        self._is_ignored = False
         self.replicas = SiteGuests(site, site.guests).replicas_of(test_guests, at_least=0)
         if not self.replicas:
             pytest.skip(f"not proven: no test guest on {victim.name} is replicated")

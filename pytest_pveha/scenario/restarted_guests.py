@@ -36,7 +36,8 @@ class RestartedGuests:
         Raises:
             PreflightRefused: the fault would stop a guest whose running service isn't enabled.
         """
-        site, reach = self._observer.site, fault.reach
+        site = self._observer.site
+        reach = fault.reach
         production = [guest for guest in (*site.guests, *site.without_ha) if not guest.test_guest]
         unread = {guest.sid: guest for guest in production if guest.sid not in self._reached}
         is_short_cut = bool(reach.act.undone_by)  # it ends before any watchdog expires
@@ -65,7 +66,8 @@ class RestartedGuests:
 
     def compare(self) -> None:
         """Wait for each guest's services, and name the lost ones. The run's end compares those that are down now."""
-        observer, site = self._observer, self._observer.site
+        observer = self._observer
+        site = self._observer.site
         if not self._reached:
             return
         with observer.tolerating("we can't compare the guests' services after the fault", SiteError):

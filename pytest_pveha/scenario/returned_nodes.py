@@ -15,7 +15,8 @@ from pytest_pveha.terms.finding import define
 
 MIB = 1 << 20
 
-RESERVED, SHARE = 512 * MIB, 0.02
+RESERVED = 512 * MIB
+SHARE = 0.02
 """Bytes, plus a share of all, by which a node's memory may shrink in a boot. MemTotal lacks what the firmware and the
 kernel reserve (proc(5)), such as for a crash kernel. One module of 32 is more than that."""
 
@@ -116,7 +117,8 @@ def read_sizes(observer: Observer) -> dict[str, NodeSize]:
     cluster = observer.site.cluster
     if not cluster.proxmox:
         return {}
-    memory, cpus = cluster.memory(), cluster.processors()
+    memory = cluster.memory()
+    cpus = cluster.processors()
     return {name: NodeSize(total, cpus[name]) for name, (total, _) in memory.items() if total and cpus.get(name)}
 
 

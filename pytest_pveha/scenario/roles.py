@@ -137,7 +137,8 @@ def cast(
         return next(chain((name for name in fullest_first if fit(name).suits), fullest_first), None)
     if role == "crm-master":
         return master if master in nodes else None
-    others, place = _others(nodes, master, busy, hits), place_of(role)
+    others = _others(nodes, master, busy, hits)
+    place = place_of(role)
     if not 0 < place <= len(others):
         return None
     if place > 1:
@@ -191,7 +192,8 @@ def possible(role: str, nodes: Sequence[str], fit: Fits, *, hands_over: bool) ->
     """
     if not is_single(role) or (role == "crm-master" and not hands_over):
         return list(nodes)
-    sorted_fits, place = sorted(fit(name) for name in nodes if fit(name).suits), place_of(role)
+    sorted_fits = sorted(fit(name) for name in nodes if fit(name).suits)
+    place = place_of(role)
     if len(sorted_fits) < max(place, 1):
         unsuitable = [name for name in nodes if not fit(name).suits]
         return [name for name in unsuitable if fit(name) is not Fit.BARRED] or unsuitable

@@ -237,7 +237,8 @@ class Scenario:
 
         The rules that every test must meet still apply then. A trial's load thus never counts as a slowdown.
         """
-        now, seconds = self._clock.now().mono, parse_duration(duration)
+        now = self._clock.now().mono
+        seconds = parse_duration(duration)
         for_trials = self._meanwhile.seconds if self._meanwhile else 0.0
         self.hold(f"{max(parse_duration(at_least), seconds - for_trials):.0f} s")
         self._watches_until = now + round(seconds * SECOND)

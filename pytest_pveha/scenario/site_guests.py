@@ -70,7 +70,8 @@ class SiteGuests(Guests):
 
     def off(self, nodes: Nodes | Node, *, at_least: int = 1) -> Guests:
         """Return the guests that run on other nodes now; skip the test if there are fewer than ``at_least``."""
-        nodes, services = _several(nodes), self._services
+        nodes = _several(nodes)
+        services = self._services
         guests = Guests(guest for guest in self if guest.sid in services and services[guest.sid].node not in nodes)
         if len(guests) < at_least:
             pytest.skip(f"not proven: no HA guest of the inventory runs on another node than {', '.join(nodes.names)}")

@@ -16,7 +16,8 @@ from pytest_pveha.terms.finding import Finding, Premise, define, in_words
 WARMS_UP = 300.0
 """Seconds in which a guest that has moved or booted must be as fast as before."""
 
-GLANCE, CLOSELY = 1.5, 8.0
+GLANCE = 1.5
+CLOSELY = 8.0
 """Seconds for a first timing of such a guest, and for each further one of a guest that seemed slower."""
 
 SLOWER: Final = define(

@@ -58,7 +58,8 @@ def takeover_steps(takeover: Takeover, objectives: Objectives) -> list[TakeoverS
     block = takeover.block
     ranks = block.ranks(objectives)
     capacity = _Capacity(takeover)
-    possible, hindered = [], []
+    possible = []
+    hindered = []
     for sid in sorted(takeover.in_start_order(block.guests), key=ranks.__getitem__):
         step = TakeoverStep(sid, block.guests[sid].tier, hindrance=takeover.obstacle(sid))
         if step.hindrance is None:
@@ -83,7 +84,8 @@ def planned_turn(takeover: Takeover, step: TakeoverStep) -> TakeoverTurn:
 
 def _not_allowed(takeover: Takeover, step: TakeoverStep) -> Finding | None:
     """Return why the guest may not be restored: the copy would keep an original's volume, or our token lacks rights."""
-    restore, guest = takeover.terms, GuestId.of(step.sid)
+    restore = takeover.terms
+    guest = GuestId.of(step.sid)
     if guest.is_vm and (kept := kept_volumes(step.settings, takeover.saved(step.sid).contents.saved)):
         return carried_by(refusal(COPY_NOT_ISOLATED, "; ".join(kept)))[0]
     copy_sid = str(GuestId(guest.kind, str(restore.ids[0])))

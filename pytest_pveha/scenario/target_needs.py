@@ -189,7 +189,8 @@ def vm(asked: TargetSurvey, sid: str) -> object:
 @need("backup", "guest", "protected", "whole_tier")
 def backup(asked: TargetSurvey, sid: str) -> None:
     """The guest must be backed up, and has a backup."""
-    site, guest = asked.site, asked.guest(sid)
+    site = asked.site
+    guest = asked.guest(sid)
     site_guests.protected(guest, site)
     if site.backups is not None and (row := site.cluster.guests().get(sid)) is not None:
         backups = backups_with(site, sid)

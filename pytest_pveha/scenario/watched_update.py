@@ -105,7 +105,8 @@ class Update:
         Args:
             lines: returns the journal so far.
         """
-        watch, clock = self._watch, self._site.clock
+        watch = self._watch
+        clock = self._site.clock
         # forgets all earlier readings, so that the journal gets each value anew
         self._observer.afresh("")
         try:
@@ -181,7 +182,9 @@ class Update:
     def _at_rest(self, observer: Observer) -> Answer:
         """Say whether the cluster has been whole, with no work under way, for ``QUIET`` seconds."""
         now = observer.site.clock.now().mono
-        since, self._quiet_since = self._quiet_since, None  # any early return starts the quiet time anew
+        # any early return starts the quiet time anew
+        since = self._quiet_since
+        self._quiet_since = None
         whole = self._whole(observer)
         if whole.findings:
             return no(f"not yet back: {', '.join(dict.fromkeys(finding.subject for finding in whole.findings))}")
@@ -197,7 +200,8 @@ class Update:
         cluster = self._site.cluster
         if not cluster.proxmox:
             return ""
-        manager, online = cluster.manager(), cluster.membership().online
+        manager = cluster.manager()
+        online = cluster.membership().online
         lrms = {node: lrm for node, lrm in manager.lrms.items() if online.get(node)}
         going = [f"the LRM of {node} ends" for node, lrm in lrms.items() if lrm.mode in _GOING]
         tasks = [

@@ -49,15 +49,18 @@ class CalendarEvent:
             dated = date.day in self.days and date.month in self.months and date.year in self.years
             if dated and date.weekday() in self.weekdays and index < len(self.times):
                 return day * _DAY + self.times[index]
-            day, index = day + 1, 0
+            day = day + 1
+            index = 0
         return 0
 
     def latest(self, moment: int) -> int:
         """Return the last run up to that moment; 0 if there was none for years."""
         for power in range(6, 29):
-            run, following = 0, self.after(moment - 2**power)
+            run = 0
+            following = self.after(moment - 2**power)
             while 0 < following <= moment:
-                run, following = following, self.after(following)
+                run = following
+                following = self.after(following)
             if run:
                 return run
         return 0
@@ -77,10 +80,13 @@ def _event(text: str) -> CalendarEvent:
     if not text or parts is None or text.count(":") > 2 or (parts[2] or "").count("-") > 2:
         raise ValueError("expected weekdays, a date and a time, or some of them")
     weekdays, date, time = parts.groups()
-    dates, times = (date or "*-*").split("-"), (time or "0:0").split(":")
+    dates = (date or "*-*").split("-")
+    times = (time or "0:0").split(":")
     year, month, day = ["*", *dates] if len(dates) == 2 else dates
     hour, minute, second = ["*", *times, "0"] if len(times) == 1 else [*times, "0"] if len(times) == 2 else times
-    hours, minutes, seconds = _values(hour, 0, 24), _values(minute, 0, 60), _values(second, 0, 60)
+    hours = _values(hour, 0, 24)
+    minutes = _values(minute, 0, 60)
+    seconds = _values(second, 0, 60)
     return CalendarEvent(
         _weekdays(weekdays or "mon..sun"),
         _values(year, 0, _YEARS),
@@ -97,7 +103,8 @@ def _values(field: str, first: int, limit: int) -> frozenset[int]:
         match = _VALUE.fullmatch(word)
         if match is None or any(int(number) >= limit for number in match.groups() if number):
             raise ValueError(f"{word!r} is no value below {limit}, range or repetition")
-        start, end = int(match[1]), int(match[2] or (limit - 1 if match[3] else match[1]))
+        start = int(match[1])
+        end = int(match[2] or (limit - 1 if match[3] else match[1]))
         if end < start:
             raise ValueError(f"the range {word} ends before it starts")
         values.update(range(start, end + 1, int(match[3] or 1) or limit))
@@ -112,6 +119,7 @@ def _weekdays(field: str) -> frozenset[int]:
         first, _, last = word.partition("..")
         if not {first, last or first} <= numbers.keys():
             raise ValueError(f"{word!r} is no weekday")
-        start, end = numbers[first], numbers[last or first]
+        start = numbers[first]
+        end = numbers[last or first]
         days.update((start + step) % 7 for step in range((end - start) % 7 + 1))
     return frozenset(days)

@@ -56,7 +56,8 @@ class Monitoring:
                 yield "GuestDown", guest.sid
 
     def _evaluate(self) -> None:
-        world, now = self._world, self._world.timeline.now
+        world = self._world
+        now = self._world.timeline.now
         wrong = world.points.ask("alert_conditions", list(self._wrong()))
         self._pending = {condition: self._pending.get(condition, now) for condition in wrong}
         firing = {

@@ -355,14 +355,16 @@ class Points:
 
         The observer ascribes what it does to the defect that asks for it now.
         """
-        defect, observer = self.defect, self.observer
+        defect = self.defect
+        observer = self.observer
         self.used_by.setdefault(defect, set()).add(point)
         is_answer = point in ANSWERS
 
         def call(*given: Any) -> Any:
             if observer and not is_answer:
                 observer.look_at_settings()  # what has changed until now isn't the defect's work
-            outer, self.defect = self.defect, defect
+            outer = self.defect
+            self.defect = defect
             try:
                 result = function(*given)
                 if observer and not is_answer:

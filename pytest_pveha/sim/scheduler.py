@@ -463,11 +463,13 @@ class Scheduler:
         return next((p for p in self._participants.values() if p.conn is conn), None)
 
     def _hello(self, conn: socket.socket, message: dict[str, Any]) -> None:
-        name, pid = message["name"], message["pid"]
+        name = message["name"]
+        pid = message["pid"]
         self._watch(pid)
         announced = self._participants.get(name)
         if announced is not None and announced.conn is None:
-            announced.conn, announced.pid = conn, pid
+            announced.conn = conn
+            announced.pid = pid
             if self._holder is announced:
                 announced.send(re="grant", now=self._timeline.now)
             return

@@ -172,11 +172,13 @@ class SimulatedSite(Scheduled):
         authority = Authority(self.spec.cluster)
         addresses = {name: self.world.network.management(node) for name, node in self.world.nodes.items()}
         certificates = ProxyCertificates(authority, addresses, self._api_certificate, self.runtime)
-        login, host_keys = Ed25519PrivateKey.generate(), {}
+        login = Ed25519PrivateKey.generate()
+        host_keys = {}
         nodes: dict[str, Any] = {}
         ssh_ports = {}
         for name in self.world.nodes:
-            api_port, ssh_ports[name] = self._wiring.tcp_port(defer_accept=True), self._wiring.tcp_port()
+            api_port = self._wiring.tcp_port(defer_accept=True)
+            ssh_ports[name] = self._wiring.tcp_port()
             host_keys[name] = Ed25519PrivateKey.generate()
             api = ApiServer(
                 name,
@@ -238,7 +240,8 @@ class SimulatedSite(Scheduled):
 
     def _service(self, spec: ServiceSpec) -> list[int]:
         """Open the ports of the service's address, and return them."""
-        service, vmid = ClusteredService(self.world, spec), spec.members[0]
+        service = ClusteredService(self.world, spec)
+        vmid = spec.members[0]
         ports = [self._wiring.guest_port(vmid, page=lambda: " ".join(spec.texts)) for _ in range(spec.probes)]
         for port in ports:
             self._watch(port, self._open_or_silent(service.answering))
@@ -247,7 +250,9 @@ class SimulatedSite(Scheduled):
 
     def _pbs(self) -> dict[str, Any]:
         """Start the backup server, and return its port and login; it has a certificate authority of its own."""
-        spec, authority, port = self.spec.backup, Authority("backup"), self._wiring.tcp_port(defer_accept=True)
+        spec = self.spec.backup
+        authority = Authority("backup")
+        port = self._wiring.tcp_port(defer_accept=True)
         assert spec is not None
         certificate = authority.issue("pbs")
         server = PbsServer(
@@ -286,7 +291,8 @@ class SimulatedSite(Scheduled):
         self._controllers.append(controller)
         spec = controller.spec
         if spec.driver == "redfish":
-            tcp, certificate = self._wiring.tcp_port(), authority.issue(f"{name}-bmc")
+            tcp = self._wiring.tcp_port()
+            certificate = authority.issue(f"{name}-bmc")
             service = RedfishServer(
                 controller,
                 BMC_USER,

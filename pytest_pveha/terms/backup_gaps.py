@@ -53,7 +53,8 @@ def likely_pause(ages: Sequence[float], regular: float, protected: Sequence[floa
         # pruning may have removed a protected backup's neighbours, so its gaps show no schedule
         if newer >= WEEK or older in protected or oldest in protected:
             continue
-        gap, gap_before = older - newer, oldest - older
+        gap = older - newer
+        gap_before = oldest - older
         longest_regular = _JITTER * regular
         if gap_before <= longest_regular and longest_regular < gap <= _LONG_WEEKEND:
             longest = max(longest, gap)

@@ -15,9 +15,13 @@ Configured = Mapping[str, Mapping[str, str]]
 """Part → its items and their states. A part is ``node pve1``, ``pool rbd``, ``vm:101``, ``HA resources`` or a
 file such as ``storage.cfg``."""
 
-ENABLED, RUNS, MOUNTED, READ_ONLY = "enabled", "enabled and running", "mounted", "mounted read-only"
+ENABLED = "enabled"
+RUNS = "enabled and running"
+MOUNTED = "mounted"
+READ_ONLY = "mounted read-only"
 USUAL = "usual"
-SAME, OTHER = "the cluster's", "not the cluster's"
+SAME = "the cluster's"
+OTHER = "not the cluster's"
 """States of a node's items. ``SAME`` and ``OTHER`` are about its own corosync.conf."""
 UNKNOWN = "unknown"
 """The value of a setting that could not be read."""
@@ -53,7 +57,8 @@ def is_loss(change: Change) -> bool:
 
     False for a change in a file, because we know only its digests.
     """
-    before, after = change.before, change.after
+    before = change.before
+    after = change.after
     if is_of_file(change):
         return False
     # a disk or mount has got a risky option; if it is gone instead, the snapshot's list of active storages shows that
@@ -70,7 +75,10 @@ def is_loss(change: Change) -> bool:
 
 def in_words(change: Change) -> str:
     """Return what has changed, with the values that may be shown."""
-    part, item, before, after = change.subject, change.item, change.before, change.after
+    part = change.subject
+    item = change.item
+    before = change.before
+    after = change.after
     if before in (ENABLED, RUNS) and is_loss(change):
         return f"{part}: {item} is no longer {'enabled' if after is None else 'running'}"
     if not is_of_file(change) or part == RATIOS:
@@ -110,7 +118,8 @@ def _changed_items(part: str, before: Mapping[str, str], after: Mapping[str, str
     """Return the items of one part that differ, except new HA resources and a node's new files."""
     changed = []
     for item in sorted({*before, *after}):
-        old, new = before.get(item), after.get(item)
+        old = before.get(item)
+        new = after.get(item)
         if item not in before and (part == RESOURCES or item in NODE_FILES):
             continue
         if old != new and not (part == RESOURCES and same_resource(old, new)):

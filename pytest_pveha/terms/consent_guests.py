@@ -71,7 +71,9 @@ class ConsentGuests:
     @classmethod
     def of(cls, owners: Mapping[str, Sequence[KnownGuest]], today: Sequence[KnownGuest]) -> ConsentGuests:
         """Compare each entry's owners with today's guests. An entry without an owner is for its present holders."""
-        present_owners, corrected, strangers = {}, {}, []
+        present_owners = {}
+        corrected = {}
+        strangers = []
         for entry, earlier in owners.items():
             holders = [guest for guest in today if guest.matches(entry)]
             present_owners[entry] = earlier or holders

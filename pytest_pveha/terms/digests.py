@@ -62,7 +62,8 @@ class Digest(str):
 def showing(stored: str, lines: Iterable[str], whole: str = "") -> str:
     """Return ``stored`` as a Digest that remembers these lines, so that ``difference`` can quote them."""
     digest = Digest(stored)
-    digest.lines, digest.whole = tuple(lines), whole or stored
+    digest.lines = tuple(lines)
+    digest.whole = whole or stored
     return digest
 
 
@@ -77,7 +78,8 @@ def digested(values: Mapping[str, str], file: str = "") -> dict[str, str]:
     digests = {}
     for key, value in sorted(values.items()):
         all_public = _PUBLIC_FILES.fullmatch(file or key) or _PUBLIC_KEYS.fullmatch(key.partition(" (")[0])
-        showable_lines, safe_lines = [], []
+        showable_lines = []
+        safe_lines = []
         for line in value.split("\n"):
             setting, _, comment = line.partition("#")
             setting = " ".join(setting.split())
@@ -98,10 +100,12 @@ def _hash(text: str) -> str:
 
 def difference(before: str | None, after: str | None) -> str:
     """Return the lines that changed, as ``old → new``; empty if they aren't known or mustn't be shown."""
-    old, new = _known_lines(before), _known_lines(after)
+    old = _known_lines(before)
+    new = _known_lines(after)
     if old is None or new is None:
         return ""
-    gone, come = _lacking(old, new), _lacking(new, old)
+    gone = _lacking(old, new)
+    come = _lacking(new, old)
     return f"{_quoted(gone)} → {_quoted(come)}" if gone or come else ""
 
 

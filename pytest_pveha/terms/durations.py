@@ -26,7 +26,8 @@ def seconds(value: float) -> str:
 def length(value: float) -> str:
     """Return a long duration in hours, minutes and seconds: ``41 min 12 s``."""
     whole = round(value)
-    hours, minutes = whole // 3600, whole // 60 % 60
+    hours = whole // 3600
+    minutes = whole // 60 % 60
     parts = ((hours, "h"), (minutes, "min"), (whole % 60, "s"))
     return " ".join(f"{number} {unit}" for number, unit in parts if number) or "0 s"
 

@@ -6,7 +6,8 @@ from math import ceil, floor
 
 from pytest_pveha.terms.durations import span
 
-_SHORTEST, _LONGEST = 0.6, 1.5
+_SHORTEST = 0.6
+_LONGEST = 1.5
 
 
 def longest(estimate: float) -> float:

@@ -18,7 +18,8 @@ def quantity(value: float, unit: str, *, exact: bool = False) -> str:
 
 
 def span(low: float, high: float, unit: str, *, exact: bool = False) -> str:
-    first, last = quantity(low, unit, exact=exact), quantity(high, unit, exact=exact)
+    first = quantity(low, unit, exact=exact)
+    last = quantity(high, unit, exact=exact)
     return f"{first.removesuffix(f' {unit}') if exact else first} to {last}"
 
 
@@ -26,7 +27,8 @@ def error_bounds(value: float | None, low: float | None, high: float | None, uni
     """Return ``± 0.3 s``, rounded up, if the value lies midway between its bounds; otherwise the bounds as a range."""
     if value is None or low is None or high is None or low == high:
         return ""
-    below, above = value - low, high - value
+    below = value - low
+    above = high - value
     if abs(below - above) < 0.15 and not exact:
         # round up to a tenth; the inner ``round`` drops the noise of floats first
         return f"± {quantity(math.ceil(round(max(below, above, 0.1) * 10, 3)) / 10, unit)}"

@@ -123,9 +123,11 @@ class Finding:
             return value if isinstance(value := data.get(key), str) else ""
 
         level = next((known for known in LEVELS if known == data.get("level")), None)
-        verdict, fields = text("verdict"), data.get("fields")
+        verdict = text("verdict")
+        fields = data.get("fields")
         if level is None or verdict not in VERDICTS_OF_FINDINGS:
-            level, verdict = "unknown", "inconclusive"
+            level = "unknown"
+            verdict = "inconclusive"
         return cls(
             text("code"),
             level,

@@ -13,7 +13,9 @@ from typing import Any, Final, NamedTuple
 
 from pytest_pveha.errors import UsageError
 
-GUEST, NODE, OSD = "guest", "node", "OSD"
+GUEST = "guest"
+NODE = "node"
+OSD = "OSD"
 
 _ONE: Final = {
     **dict.fromkeys(("Guest", "HasSid", "HasCanary", "HasProbes"), GUEST),

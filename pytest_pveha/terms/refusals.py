@@ -111,7 +111,8 @@ READ_ONLY: Final = _reason(
 
 def installing(programs: Iterable[Program], nodes: Iterable[str]) -> Code:
     """Return PROGRAM_MISSING with the remedy for these programs and nodes."""
-    wanted, where = sorted(set(programs)), ", ".join(nodes)
+    wanted = sorted(set(programs))
+    where = ", ".join(nodes)
     if all(program.package for program in wanted):
         remedy = f"Run `{install_command(program.package for program in wanted)}` on {where}"
     else:

@@ -11,11 +11,17 @@ from typing import Final
 
 from pytest_pveha.terms.guest_id import GuestId
 
-NODE, POOL, RESOURCES = "node ", "pool ", "HA resources"
+NODE = "node "
+POOL = "pool "
+RESOURCES = "HA resources"
 GUESTS: Final = ("vm:", "ct:")
 """Parts of the configuration, or how their names begin. Any other part is a file below /etc/pve."""
 
-OPTION, RULE, GROUP, RESOURCE, CEPH_FLAGS = "datacenter option ", "HA rule ", "HA group ", "HA resource ", "Ceph flags"
+OPTION = "datacenter option "
+RULE = "HA rule "
+GROUP = "HA group "
+RESOURCE = "HA resource "
+CEPH_FLAGS = "Ceph flags"
 """Settings of HA and Ceph, or how their names begin."""
 
 NODE_FILES: Final = {

@@ -49,7 +49,8 @@ _OTHER_NAMES: Final = {
 def closest(guess: str, names: Collection[str]) -> list[str]:
     """Return up to three names that the guess may mean; none if nothing is close."""
     guessed = words_of(guess)
-    same, overlapping = [], []
+    same = []
+    overlapping = []
     for name in sorted(names):
         words = words_of(name)
         other_names = _OTHER_NAMES.get(name.replace("-", "_"), "").split()

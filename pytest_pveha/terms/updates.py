@@ -30,7 +30,12 @@ WAIT: Final = "10 min"
 USUAL_COMMAND: Final = 600.0
 """Seconds that a window and a guest's downtime allow for the user's command on one node."""
 
-WAITING, CURRENT, UNPROVEN, PROVEN, DONE, HARMFUL = "waiting", "current", "unproven", "proven", "done", "harmful"
+WAITING = "waiting"
+CURRENT = "current"
+UNPROVEN = "unproven"
+PROVEN = "proven"
+DONE = "done"
+HARMFUL = "harmful"
 STATES: Final = {
     WAITING: "not updated",
     CURRENT: "skipped, because nothing was due",

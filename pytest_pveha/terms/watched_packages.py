@@ -42,7 +42,8 @@ _HARMLESS: Final = """
 
 PACKAGES: Final = frozenset((_OF_PROXMOX + _FURTHER + _OF_STORAGES_AND_BOOT).split()) - {*_HARMLESS.split()}
 
-NICS, CEPH_DAEMONS = "NICs", "Ceph daemons"
+NICS = "NICs"
+CEPH_DAEMONS = "Ceph daemons"
 """Parts of a node's software: the names of its physical NICs, and the versions that its mons and OSDs run."""
 ALL_LINKS: Final = "network cards"
 """The released key of ``NICS``, which programs may read. In runs up to 0.7.0 it also has VNets and some bridges."""

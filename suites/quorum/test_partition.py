@@ -66,7 +66,8 @@ def test_minority_stops_before_majority_starts(minority, nodes, guests, ring, fa
 def test_node_without_device_and_peer_stops(victim, nodes, guests, ring, faults, run, objectives):
     """A node cut off from the quorum device and then from its peers resets itself before they start its HA guests."""
     alone = nodes.only(victim)
-    rest, stranded = nodes - alone, guests.on(alone)
+    rest = nodes - alone
+    stranded = guests.on(alone)
     run.watch(guests, nodes)
     run.witness(nodes)
     run.expect(quorum.device_votes(nodes))

@@ -27,7 +27,8 @@ from pytest_pveha.api import (
 @pytest.mark.needs(nodes=3, target="harmless-loss-of-quorum")
 def test_short_loss_of_quorum_resets_nobody(nodes, guests, ring, faults, run):
     """When all nodes lose quorum for some seconds, no node is reset or fenced, and no guest is interrupted."""
-    majority, duration = nodes.majority(), ring.harmless_loss_of_quorum()
+    majority = nodes.majority()
+    duration = ring.harmless_loss_of_quorum()
     run.watch(guests, nodes)
     run.witness(nodes)
     faults.blip_of_quorum(majority, lasting=duration)
@@ -46,7 +47,8 @@ def test_short_loss_of_quorum_resets_nobody(nodes, guests, ring, faults, run):
 @pytest.mark.needs(nodes=3)
 def test_long_loss_of_quorum_resets_the_site(nodes, guests, ring, faults, run, objectives):
     """If quorum stays lost, no node writes, each node with HA guests resets itself in time, and all return."""
-    majority, guarding = nodes.majority(), nodes.guarding()
+    majority = nodes.majority()
+    guarding = nodes.guarding()
     run.watch(guests, nodes)
     run.witness(nodes)
     with faults.site_without_quorum(majority):

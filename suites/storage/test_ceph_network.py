@@ -24,7 +24,8 @@ from pytest_pveha.api import (
 @pytest.mark.parametrize("network", ["cluster", "public"])
 def test_network_of_one_host(victim, network, ceph, guests, faults, run, objectives):
     """When a host is cut off from a Ceph network, guests elsewhere write again within the promised stall."""
-    osds, spared = ceph.osds_of(victim), guests.off(victim, at_least=0)
+    osds = ceph.osds_of(victim)
+    spared = guests.off(victim, at_least=0)
     run.watch(guests)
     run.watch_ceph()
     with faults.ceph_network_cut(victim, network):

@@ -10,7 +10,9 @@ from pytest_pveha.api import data_loss, ha, lost_span, overlaps, recovery_time, 
 @pytest.mark.needs(practice=True, losses=1, target=("replicas", "power-control"))
 def test_dr_practice(victim, nodes, guests, practice, operator, faults, run):
     """When a node loses power, people start its test guests from their replicas, within the RTO and RPO."""
-    left, replicas, procedure = nodes - {victim}, practice.replicas, practice.procedure
+    left = nodes - {victim}
+    replicas = practice.replicas
+    procedure = practice.procedure
     run.watch(guests, nodes)
     run.witness(nodes)
     run.expect(replication.synced(replicas, trigger=True))

@@ -28,7 +28,8 @@ from pytest_pveha.api import (
 @pytest.mark.needs(rooms=2, manual_failover=True)
 def test_dr_procedure(room, nodes, guests, procedure, operator, faults, run, objectives):
     """When a room loses power, people start its guests in the other by the runbook, within their RTO and RPO."""
-    left, lost = nodes - room, guests.on(room)
+    left = nodes - room
+    lost = guests.on(room)
     replicas = guests.replicas_of(lost, at_least=0)
     run.watch(guests, nodes)
     run.witness(nodes)

@@ -26,7 +26,8 @@ from pytest_pveha.api import (
 @pytest.mark.needs(rooms=2, tiebreaker=True, target="ha-guests")
 def test_site_loss(room, nodes, guests, faults, run, objectives):
     """When all nodes of a room lose power at once, the other room runs all their HA guests within their RTO."""
-    left, lost = nodes - room, guests.on(room)
+    left = nodes - room
+    lost = guests.on(room)
     run.watch(guests, nodes)
     run.witness(nodes)
     with faults.room_power_cut(room):

@@ -76,7 +76,8 @@ def test_switch_pulled(switch, nodes, guests, faults, run, objectives):
 def test_feed_loss(feed, nodes, guests, faults, run, objectives):
     """When a power feed fails, nodes on other feeds take over the HA guests of its nodes within their RTO."""
     dark = nodes.only_on_feed(feed)
-    left, lost = nodes - dark, guests.on(dark)
+    left = nodes - dark
+    lost = guests.on(dark)
     run.watch(guests, nodes)
     run.witness(nodes)
     with faults.feed_cut(feed):

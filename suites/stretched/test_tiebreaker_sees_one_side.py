@@ -26,7 +26,8 @@ from pytest_pveha.api import (
 @pytest.mark.needs(rooms=2, tiebreaker=True, target="ha-guests")
 def test_tiebreaker_sees_one_side(room, nodes, guests, ring, faults, run, objectives):
     """A room that reaches neither the other nor the tiebreaker stops and resets itself; the other one goes on."""
-    seen, lost = nodes - room, guests.on(room)
+    seen = nodes - room
+    lost = guests.on(room)
     run.watch(guests, nodes)
     run.witness(nodes)
     with faults.room_cut(room, blind=True):

@@ -20,7 +20,8 @@ ROLES = ("crm-master", "other-1")
 def made_run(*, scenarios: int = 23, guests: int = 6) -> Run:
     """Return a run with two roles for each scenario, one test for each guest, one rejected test, and much left out."""
     ids = [f"vm:{number}" for number in range(101, 101 + guests)]
-    tests, timelines = [], []
+    tests = []
+    timelines = []
     for number in range(scenarios):
         for role in ROLES:
             slow = number == 3 and role == "crm-master"

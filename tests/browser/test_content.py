@@ -71,7 +71,8 @@ def measured(*values: Any, **more: Any) -> Claim:
 
 def test_the_tightest_margin_is_the_one_nearest_to_its_objective() -> None:
     """The greatest share of an objective counts; a count has no share, and what failed comes before all."""
-    near, far = measured(290, 300), measured(1.1, 1.5, unit="times")
+    near = measured(290, 300)
+    far = measured(1.1, 1.5, unit="times")
     moved = measured(1, 1, unit="count")
     assert margins.tightest([far, near, moved]) is near
     assert margins.tightest([moved]) is None

@@ -68,7 +68,8 @@ def test_a_real_reply_is_read(tls: Site, recorded: Server) -> None:
 
 
 def test_the_simulator_says_nothing_that_alertmanager_does_not() -> None:
-    world, (real, *_) = small_site(), json.loads(RECORDED)
+    world = small_site()
+    (real, *_) = json.loads(RECORDED)
     played_by = simulated.Monitoring(world)
     world.power.mains("pve1", False)
     world.timeline.run_until(30 * 10**9)

@@ -70,11 +70,13 @@ def pair(request: pytest.FixtureRequest) -> Iterator[Pair]:
 @pytest.mark.slow
 def test_power_goes_off_and_on(pair: Pair) -> None:
     """Power goes off and on by command, and both kinds of reading say so, each between its two moments."""
-    clock, client = LiveClock(), pair.client()
+    clock = LiveClock()
+    client = pair.client()
     for command, on in (("on", True), ("off", False), ("on", True)):
         before = clock.now()
         client.set_power(command, clock.deadline(AMPLE))  # type: ignore[arg-type]
-        first, second = client.power_state(clock.deadline(AMPLE)), client.fresh_power_state(clock.deadline(AMPLE))
+        first = client.power_state(clock.deadline(AMPLE))
+        second = client.fresh_power_state(clock.deadline(AMPLE))
         assert (first.on, second.on) == (on, on)
         assert before <= first.asked_at <= first.answered_at <= second.asked_at <= second.answered_at <= clock.now()
 
@@ -132,7 +134,8 @@ def test_it_says_who_it_is(pair: Pair) -> None:
 @pytest.mark.parametrize("wrong", [{"password": "not-the-password"}, {"user": "nobody"}], ids=["password", "user"])
 def test_wrong_credentials_are_refused(pair: Pair, wrong: dict[str, str]) -> None:
     """A wrong user or password is AuthRefused whatever is asked, says where to look, and nothing was sent."""
-    client, deadline = pair.client(**wrong), LiveClock().deadline
+    client = pair.client(**wrong)
+    deadline = LiveClock().deadline
     for call in (client.power_state, client.fresh_power_state, client.identity, client.sel, client.access):
         with pytest.raises(AuthRefused, match=r"refused user .*check user"):
             call(deadline(AMPLE))
@@ -246,7 +249,8 @@ def test_a_bmc_without_boot_options_says_nothing(pair: Pair) -> None:
 @pytest.mark.slow
 def test_silence_ends_at_the_deadline(pair: Pair) -> None:
     """A BMC that takes what is sent and never answers is Unreachable at the deadline, and works again afterwards."""
-    clock, client = LiveClock(), pair.client()
+    clock = LiveClock()
+    client = pair.client()
     pair.machine.silent_from = "now"
     for call in (client.power_state, client.fresh_power_state, client.identity, client.sel, client.access):
         deadline = clock.deadline(0.2)
@@ -264,7 +268,8 @@ def test_silence_ends_at_the_deadline(pair: Pair) -> None:
 @pytest.mark.slow
 def test_silence_after_the_command(pair: Pair) -> None:
     """A command whose answer never comes is not sent again, and the error says that it may have been carried out."""
-    clock, client = LiveClock(), pair.client()
+    clock = LiveClock()
+    client = pair.client()
     pair.machine.silent_from = "off"
     with pytest.raises(Unreachable, match="may have been carried out"):
         client.set_power("off", clock.deadline(2.5))

@@ -46,7 +46,8 @@ class Recorded(PveApi):
 
 def described(state: str) -> Description:
     """What is found on the control plane in that state, without any shell."""
-    api, clock = Recorded(state), LiveClock()
+    api = Recorded(state)
+    clock = LiveClock()
     access = Access((("192.0.2.1", 8006),), "pveha@pve!run", "env:TOKEN", Path(), ("00" * 32,), forwards=NOWHERE)
     draft = first_look(access, api, clock)
     draft.put("objectives", "tiers", "gold", value={"rto": "6 min"})

@@ -165,13 +165,16 @@ def test_fence_ipmilan_switches_a_bmc(tmp_path: Path, monkeypatch: pytest.Monkey
 @needs(fence_apc_snmp="fence-agents", snmpd="snmpd", snmpget="snmp")
 def test_fence_apc_snmp_switches_both_outlets_of_a_node(tmp_path: Path) -> None:
     """snmpd plays a PDU with three outlets (PowerNet-MIB, sPDUOutletCtl: 1 is on, 2 is off)."""
-    port, control = free_port(), ".1.3.6.1.4.1.318.1.1.4.4.2.1.3"
+    port = free_port()
+    control = ".1.3.6.1.4.1.318.1.1.4.4.2.1.3"
     lines = [f"rwcommunity {SECRET} 127.0.0.1"]
     lines += [f"override -rw {control}.{outlet} integer 1" for outlet in (1, 2, 3)]
     (tmp_path / "snmpd.conf").write_text("\n".join(lines) + "\n")
     pdu = {"agent": "fence_apc_snmp", "address": "127.0.0.1", "port": port, "options": {"power_wait": 0}}
     pdu["secrets"] = {"community": "env:FENCE_SECRET"}
-    node, second, other = client(**pdu, plug=[1, 2]), client(**pdu, plug=2), client(**pdu, plug=3)
+    node = client(**pdu, plug=[1, 2])
+    second = client(**pdu, plug=2)
+    other = client(**pdu, plug=3)
     with serving(tmp_path, port, "snmpd", "-f", "-C", "-c", "snmpd.conf", "-I", "-smux", f"udp:127.0.0.1:{port}"):
         node.set_power("off", soon())
         assert [bmc.power_state(soon()).on for bmc in (node, second, other)] == [False, False, True]
@@ -199,13 +202,15 @@ def test_an_agent_that_only_cuts_a_network_is_refused() -> None:
 @needs_dummy
 def test_a_node_switches_with_the_same_options(tmp_path: Path) -> None:
     """A dead-man reads them from a file, a peer from its standard input. ``status`` succeeds for on and for off."""
-    bmc, file = dummy(tmp_path), tmp_path / "a secret"
+    bmc = dummy(tmp_path)
+    file = tmp_path / "a secret"
 
     def run(words: tuple[str, ...], text: str = "") -> tuple[int, str]:
         done = subprocess.run(words, input=text, env={"PATH": PATH}, capture_output=True, text=True, check=False)
         return done.returncode, done.stdout.strip()
 
-    peer, timer = bmc.from_a_node("/dev/stdin", soon()), bmc.from_a_node(str(file), soon())
+    peer = bmc.from_a_node("/dev/stdin", soon())
+    timer = bmc.from_a_node(str(file), soon())
     file.write_text(timer.secret)
     assert run(peer.off[0], peer.secret)[0] == 0
     assert run(timer.status[0]) == (0, "Status: OFF")
@@ -216,7 +221,8 @@ def test_a_node_switches_with_the_same_options(tmp_path: Path) -> None:
 @pytest.fixture
 def site(tmp_path: Path) -> Iterator[Any]:
     """Three nodes that fence_dummy switches, each with an SSH server on loopback. pve2 lacks the agent."""
-    nodes, servers = [], []
+    nodes = []
+    servers = []
     for name in ("pve1", "pve2", "pve3"):
         (folder := tmp_path / name).mkdir()
         bench = Bench(folder)
@@ -243,7 +249,8 @@ def test_dead_men_are_armed_where_the_agent_is(site: Any, tmp_path: Path, monkey
     commands = site.nodes["pve1"].bmc.from_a_node(f"{kept}.secret", soon())
 
     def armed(*names: str) -> tuple[str, ...]:
-        script, checks = (quote(*commands.on[0]),), (commands.status,)
+        script = (quote(*commands.on[0]),)
+        checks = (commands.status,)
         undos = (Undo(name, script, outlives_reboot=True, secret=commands.secret, checks=checks) for name in names)
         return dead_men.arm("cut", DeadMan(tuple(undos), len(names)), 60).nodes
 

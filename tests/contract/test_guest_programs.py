@@ -144,7 +144,8 @@ def encoded(content: bytes) -> str:
 
 
 def test_agent_runs_a_program_and_tells_its_result_once(agent: Agent) -> None:
-    given, script = encoded(bytes(range(256)) * 256), 'cat; echo "}\\"é" >&2; exit 3'
+    given = encoded(bytes(range(256)) * 256)
+    script = 'cat; echo "}\\"é" >&2; exit 3'
     pid = agent.ask("exec", {"path": "sh", "arg": ["-c", script], "input-data": given})["return"]["pid"]
     expected = {"exited": True, "exitcode": 3, "out-data": given, "err-data": encoded('}"é\n'.encode())}
     assert agent.result(pid) == expected
@@ -160,7 +161,8 @@ def test_agent_responds_while_a_program_hangs(agent: Agent) -> None:
 
 
 def test_agent_writes_and_reads_a_file(agent: Agent, tmp_path: Path) -> None:
-    path, content = str(tmp_path / "file"), encoded(b"\0\xff\n")
+    path = str(tmp_path / "file")
+    content = encoded(b"\0\xff\n")
     handle = agent.ask("file-open", {"path": path, "mode": "wb"})["return"]
     agent.ask("file-write", {"handle": handle, "buf-b64": content})
     assert agent.ask("file-close", {"handle": handle}) == {"return": {}}

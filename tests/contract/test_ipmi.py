@@ -76,7 +76,8 @@ def client(port: int, password: str = PASSWORD, **more: object) -> Iterator[Ipmi
 
 @contextmanager
 def to(target: Target, **other: str) -> Iterator[IpmiBmc]:
-    user, password = other.get("user", target.user), other.get("password", target.password)
+    user = other.get("user", target.user)
+    password = other.get("password", target.password)
     opened = IpmiBmc(target.address, target.port, user, lambda: password, LiveClock(), cipher=target.cipher)
     try:
         yield opened
@@ -122,7 +123,8 @@ def test_power_off_and_on(target: Target) -> None:
         for command, on in (("on", True), ("off", False), ("on", True)):
             before = clock.now()
             bmc.set_power(command, clock.deadline(AMPLE))  # type: ignore[arg-type]
-            first, second = bmc.power_state(clock.deadline(AMPLE)), bmc.fresh_power_state(clock.deadline(AMPLE))
+            first = bmc.power_state(clock.deadline(AMPLE))
+            second = bmc.fresh_power_state(clock.deadline(AMPLE))
             assert (first.on, second.on) == (on, on)
             assert (first.via, second.via) == ("IPMI session", "new IPMI session")
             assert before <= first.asked_at <= first.answered_at <= second.asked_at <= second.answered_at <= clock.now()

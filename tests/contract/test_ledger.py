@@ -165,7 +165,8 @@ def test_the_lease_is_a_dead_man(here: Here, folder: Path) -> None:
 
 
 def test_a_reading_renews_the_lease(here: Here, folder: Path) -> None:
-    canary, lease = Canary(here, str(folder), RUN), folder / f"{TAG}{RUN}/lease"
+    canary = Canary(here, str(folder), RUN)
+    lease = folder / f"{TAG}{RUN}/lease"
     now = canary.start(ample()).uptime // SECOND
     (folder / "short").write_text(f"{now + 60}\n")
     (folder / "short").replace(lease)

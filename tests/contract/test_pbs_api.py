@@ -182,7 +182,8 @@ class Played:
         api = pbs_api(
             "127.0.0.1", self.server.port.port, token, lambda: secret, Trust(ca_file=folder / "ca.pem"), CLOCK
         )
-        self.api, self.pbs = api, Pbs(api, "127.0.0.1", store, space)
+        self.api = api
+        self.pbs = Pbs(api, "127.0.0.1", store, space)
 
 
 @pytest.fixture

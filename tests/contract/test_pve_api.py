@@ -154,7 +154,8 @@ def test_every_wrong_answer_is_told_apart(
     bench: Bench, answer: bytes, status: type[Exception] | int | None, said: str
 ) -> None:
     """An error carries its status and both places of PVE's text; what is no PVE reply is quoted."""
-    server, other = bench.server(answer), bench.server(data(1))
+    server = bench.server(answer)
+    other = bench.server(data(1))
     expected = status if isinstance(status, type) else ProtocolError
     with pytest.raises(expected, match=said) as caught:
         bench.api(server, other).get("/cluster/status", deadline=bench.within())
@@ -197,7 +198,8 @@ def test_a_huge_answer_is_refused(bench: Bench, monkeypatch: pytest.MonkeyPatch)
 @pytest.mark.parametrize("status", [595, 596, 597, 599])
 def test_a_proxys_595_names_the_dead_node(bench: Bench, status: int) -> None:
     """An empty 595 for a node's path means that node, and no other endpoint is asked."""
-    server, other = bench.server(reply(f"{status} No route to host", b"")), bench.server(data(1))
+    server = bench.server(reply(f"{status} No route to host", b""))
+    other = bench.server(data(1))
     with pytest.raises(Unreachable, match=f"node pve3 is unreachable.*{status} No route to host"):
         bench.api(server, other).get("/nodes/pve3/status", deadline=bench.within())
     assert not other.requests
@@ -205,13 +207,15 @@ def test_a_proxys_595_names_the_dead_node(bench: Bench, status: int) -> None:
 
 def test_a_595_for_the_cluster_is_asked_elsewhere(bench: Bench) -> None:
     """A proxy error for a path without a node makes the next endpoint answer."""
-    server, other = bench.server(reply("595 Connection refused", b"")), bench.server(data(1))
+    server = bench.server(reply("595 Connection refused", b""))
+    other = bench.server(data(1))
     assert bench.api(server, other).get("/cluster/status", deadline=bench.within()).endpoint == "pve2"
 
 
 def test_reads_fail_over_and_stay(bench: Bench) -> None:
     """When an endpoint is gone the next one answers, and keeps being asked."""
-    dead, alive = bench.server(data(1)), bench.server(data(2))
+    dead = bench.server(data(1))
+    alive = bench.server(data(2))
     api = bench.api(dead, alive)
     assert api.get("/version", deadline=bench.within()).endpoint == "pve1"
     dead.close()
@@ -306,7 +310,8 @@ def test_a_read_is_repeated_when_its_connection_was_reset(bench: Bench) -> None:
 
 def test_a_post_that_changes_nothing_is_a_read(bench: Bench) -> None:
     """It goes out on the kept connection, again when that was reset, and elsewhere when nobody answers."""
-    server, other = bench.server(data(1), data(2), reset, reset, reset), bench.server(data(5))
+    server = bench.server(data(1), data(2), reset, reset, reset)
+    other = bench.server(data(5))
     api = bench.api(server, other)
     assert api.get("/version", deadline=bench.within()).value == 1
     assert api.query("/nodes/pve1/qemu/101/agent/ping", deadline=bench.within()).value == 2
@@ -319,7 +324,8 @@ def test_a_post_that_changes_nothing_is_a_read(bench: Bench) -> None:
 @pytest.mark.parametrize("verb", ["post", "put", "delete"])
 def test_an_act_is_sent_once(bench: Bench, verb: str) -> None:
     """A POST, PUT or DELETE that went out is neither repeated nor sent elsewhere."""
-    server, other = bench.server(reset), bench.server(data(1))
+    server = bench.server(reset)
+    other = bench.server(data(1))
     api = bench.api(server, other)
     with pytest.raises(Unreachable, match="unknown whether it was carried out"):
         getattr(api, verb)("/nodes/pve1/qemu/101/status/start", deadline=bench.within())
@@ -329,7 +335,8 @@ def test_an_act_is_sent_once(bench: Bench, verb: str) -> None:
 
 def test_an_act_without_answer_is_sent_once(bench: Bench) -> None:
     """Silence after a POST is no reason to repeat it."""
-    server, other = bench.server(taking(3, bench.stop_time(), stall)), bench.server(data(1))
+    server = bench.server(taking(3, bench.stop_time(), stall))
+    other = bench.server(data(1))
     with pytest.raises(Unreachable, match="unknown whether"):
         bench.api(server, other).post("/cluster/ha/resources", deadline=bench.within(3), sid="vm:101")
     assert [len(each.requests) for each in (server, other)] == [1, 0]
@@ -337,7 +344,8 @@ def test_an_act_without_answer_is_sent_once(bench: Bench) -> None:
 
 def test_an_act_chooses_another_endpoint_before_anything_is_sent(bench: Bench) -> None:
     """An endpoint that cannot be connected to costs an act nothing, even after a kept connection died."""
-    dead, alive = bench.server(data(1)), bench.server(data("UPID:pve2:…"))
+    dead = bench.server(data(1))
+    alive = bench.server(data("UPID:pve2:…"))
     api = bench.api(dead, alive)
     api.get("/version", deadline=bench.within())
     dead.close()
@@ -347,7 +355,8 @@ def test_an_act_chooses_another_endpoint_before_anything_is_sent(bench: Bench) -
 
 def test_an_act_answered_595_says_so(bench: Bench) -> None:
     """595 is the connect phase: it never reached the node."""
-    server, other = bench.server(reply("595 No route to host", b"")), bench.server(data(1))
+    server = bench.server(reply("595 No route to host", b""))
+    other = bench.server(data(1))
     with pytest.raises(Unreachable, match=r"node pve3.*was not carried out"):
         bench.api(server, other).post("/nodes/pve3/qemu/101/status/start", deadline=bench.within())
     assert not other.requests
@@ -355,7 +364,8 @@ def test_an_act_answered_595_says_so(bench: Bench) -> None:
 
 def test_nobody_there(bench: Bench) -> None:
     """All endpoints refused: each is named with its reason."""
-    one, two = bench.server(data(1)), bench.server(data(1))
+    one = bench.server(data(1))
+    two = bench.server(data(1))
     api = bench.api(one, two)
     one.close()
     two.close()
@@ -374,7 +384,8 @@ def test_the_pinned_certificate_is_accepted(bench: Bench) -> None:
 
 def test_another_certificate_is_refused_before_the_token_is_sent(bench: Bench) -> None:
     """A wrong pin is no outage: it says so, shows both, and sends nothing."""
-    server, other = bench.server(data(1)), bench.server(data(1))
+    server = bench.server(data(1))
+    other = bench.server(data(1))
     api = bench.api(server, other, trust=Trust(fingerprints=("ab" * 32,)))
     with pytest.raises(AuthRefused, match=r"certificate of 127\.0\.0\.1:\d+ is not the one in the inventory.*AB:AB"):
         api.get("/version", deadline=bench.within())

@@ -59,7 +59,8 @@ def test_the_least_rights_show_everything_but_the_usage() -> None:
     ],
 )
 def test_server_and_cluster_list_the_same_backups(there: str, here: str, states: list[str]) -> None:
-    snapshots, backups = server(there).snapshots(), storage(here).every("pve1")
+    snapshots = server(there).snapshots()
+    backups = storage(here).every("pve1")
     assert [one.verification for one in snapshots] == [one.verification for one in backups] == states
     assert [(one.sid, one.taken, one.key) for one in snapshots] == [(one.sid, one.taken, one.key) for one in backups]
     assert all(one.key and one.size > 2**30 and one.verified for one in snapshots)
@@ -67,7 +68,8 @@ def test_server_and_cluster_list_the_same_backups(there: str, here: str, states:
 
 def test_a_container_is_known_by_its_address() -> None:
     contents = storage("ct-config").contents(storage("content").every("pve1")[0], "pve1")
-    name, nic = {"hostname": "mail"}, {"net0": "name=eth0,hwaddr=BC:24:11:00:00:01"}
+    name = {"hostname": "mail"}
+    nic = {"net0": "name=eth0,hwaddr=BC:24:11:00:00:01"}
     assert [contents.is_of_another(contents.settings | new) for new in (name, nic, name | nic)] == [False, True, True]
 
 

@@ -72,7 +72,8 @@ def simulated(name: str) -> multipath.San:
     }
     gate = PlayingGate(World(SiteSpec.from_json(spec), Timeline(), lambda kind, data: None))
     site = world_site(gate, "lab")
-    node, deadline = site.nodes["pve1"], site.clock.deadline(60)
+    node = site.nodes["pve1"]
+    deadline = site.clock.deadline(60)
     (lun,) = multipath.read(node).luns
     if silent := tuple(lun.paths[number].port.partition(":")[0] for number in state.silent):
         rules.add(node, "pveha-0-loss-1", rules.TrafficFilter(silent), deadline=deadline)
@@ -87,7 +88,8 @@ def simulated(name: str) -> multipath.San:
     [*((name, real) for name in STATES), *((name, simulated) for name in STATES if name not in COUNTING)],
 )
 def test_paths_and_queueing(name: str, read: Callable[[str], multipath.San]) -> None:
-    state, san = STATES[name], read(name)
+    state = STATES[name]
+    san = read(name)
     (lun,) = san.luns
     assert (tuple(path.works for path in lun.paths), lun.queues) == (state.working, state.queues)
     assert (len(lun.wwid), lun.device[:3], lun.holds_root) == (33, "dm-", False)

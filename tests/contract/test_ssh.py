@@ -174,7 +174,8 @@ class Server:
 
     def fall_silent(self) -> None:
         """Drop every packet of the present connections, as a node without power does (socket(7), SO_ATTACH_FILTER)."""
-        attach_filter, bpf_return = 26, 6
+        attach_filter = 26
+        bpf_return = 6
         keep_nothing = ctypes.create_string_buffer(struct.pack("HBBI", bpf_return, 0, 0, 0))
         program = struct.pack("HP", 1, ctypes.addressof(keep_nothing))
         for connection in self._connections:
@@ -408,7 +409,8 @@ def test_output_is_bounded(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> Non
 def test_a_hung_command_ends_at_its_deadline(bench: Bench) -> None:
     """A command that hangs is left at the deadline, and the next one runs over a new connection."""
     bench.let_take("sleep 60", 10)
-    client, deadline = bench.ssh(), bench.within(10)
+    client = bench.ssh()
+    deadline = bench.within(10)
     client.run("true", deadline=bench.within())
     with pytest.raises(Unreachable, match=r"did not answer within the deadline\. `sleep 60` .* its result is lost"):
         client.run("sleep 60", deadline=deadline)
@@ -507,7 +509,8 @@ def test_a_command_that_changes_nothing_does_not_outlive_its_deadline(bench: Ben
     """It is killed on the node with its children, so that questions don't pile up there. An act runs on."""
     pids = {}
     for name, how in (("acts", {"acts": True}), ("session", {}), ("kept", {"reads": True})):
-        client, file = bench.ssh(), bench.folder / name
+        client = bench.ssh()
+        file = bench.folder / name
         client.run("true", deadline=bench.within(), **how)
         with pytest.raises(Unreachable):
             client.run(f"sleep 60 & echo $! > {quote(file)}; wait", deadline=bench.within(0.3), **how)
@@ -635,7 +638,8 @@ def test_known_hosts_may_look_as_openssh_allows(bench: Bench, tmp_path: Path, wr
     """Whatever an editor or another tool left there, in whatever encoding: the host's own line counts."""
     known = tmp_path / "known_hosts"
     stranger = public(asyncssh.generate_private_key("ssh-ed25519")).encode()
-    host, key = f"[127.0.0.1]:{bench.server.port}".encode(), public(bench.server.host_key).encode()
+    host = f"[127.0.0.1]:{bench.server.port}".encode()
+    key = public(bench.server.host_key).encode()
     known.write_bytes(written % {b"host": host, b"key": key, b"other": stranger})
     assert bench.ssh(host_keys=(), known_hosts=known).run("true", deadline=bench.within()).exit_status == 0
 

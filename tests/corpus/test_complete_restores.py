@@ -23,7 +23,8 @@ def verdict_of(name: str) -> dict[str, Any]:
 @pytest.mark.slow
 def test_each_guest_is_listed_with_its_restore_and_the_estimate_is_marked() -> None:
     verdict = verdict_of("sites/restored-completely-from-files")
-    guests, (tier,) = verdict["restores"]["guests"], verdict["restores"]["tiers"]
+    guests = verdict["restores"]["guests"]
+    (tier,) = verdict["restores"]["tiers"]
     assert [row["guest"] for row in guests if row["proven"]] == tier["order"] == ["ct:101", "ct:103", "ct:105"]
     assert [row["guest"] for row in guests if not row["proven"]] == ["ct:102", "ct:104", "ct:106"]
     assert tier["seconds"] == pytest.approx(sum(row["seconds"] or 0 for row in guests))

@@ -38,7 +38,8 @@ def healed(lines: list[Line], judges: Sequence[Line]) -> list[Line]:
 
 @pytest.mark.parametrize("name", ["demo/demo", "sites/on-nfs", "sites/replicated"])
 def test_a_test_that_is_cut_off_is_not_proven(name: str) -> None:
-    whole, wrong = journal(name), []
+    whole = journal(name)
+    wrong = []
     for lines in cut_off(whole):
         judges = [line for line in whole if line.kind == "event" and line.data["event"] == lines[-1].test][:1]
         for test in judge(healed(lines, judges)).tests:

@@ -43,7 +43,8 @@ def test_the_times_of_people_who_practise_arent_kept_as_the_sites() -> None:
 
 
 def test_nodes_that_are_not_emptied_take_turns_and_the_master_hands_over_last() -> None:
-    master, taken = "pve1", list[str]()
+    master = "pve1"
+    taken = list[str]()
     for _ in NODES:
         turns = dict.fromkeys(NODES, 0) | {node: place for place, node in enumerate(taken, 1)}
         master = next(iter(leaders("other-1", NODES, master, {}, turns=turns)), master)

@@ -12,7 +12,8 @@ from lab import AMPLE, Lab, Machine
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.wire.ipmi import IpmiBmc
 
-USER, PASSWORD = "pveha", "a-pass-word"
+USER = "pveha"
+PASSWORD = "a-pass-word"
 
 CHASSIS = """#!/bin/sh
 # called as: chassis MC get|set|check NAME [VALUE]

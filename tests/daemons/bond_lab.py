@@ -33,10 +33,12 @@ from pytest_pveha.staging.trials.networks import GuestNetwork, Port
 from pytest_pveha.staging.trials.trial_run import TrialRun
 from tests.support.fake_site import fake_observer
 
-NODE, PEER = "bonded", "peer"
+NODE = "bonded"
+PEER = "peer"
 ADDRESS = "10.77.0.41"
 RUN = "cab1e5aa"
-BAD, GOOD = "eno3", "eno4"
+BAD = "eno3"
+GOOD = "eno4"
 """With all members, every frame takes the good one. For LACP the MAC addresses see to that: the hash ``layer2`` is the
 XOR of their last bytes and the EtherType (Documentation/networking/bonding.rst)."""
 NETWORKS = [
@@ -106,12 +108,14 @@ class OneNode(Cluster):
 class Bench:
     def __init__(self, lab: Lab, key: Path) -> None:
         self.cluster = OneNode(lab, (NODE,), 41, key=key)
-        self.machine, self.node = self.cluster.debian, self.cluster.node(NODE)
+        self.machine = self.cluster.debian
+        self.node = self.cluster.node(NODE)
         self.machine.path("/usr/local/bin/frames.pl").write_text(programs.text("frames.pl"))
         self.machine.path("/usr/local/bin/once").write_text(_ONCE)
         self.machine.path("/usr/local/bin/wire").write_text(_WIRE)
         self.run = Run(self.node)
-        self._lab, self._mode = lab, ""
+        self._lab = lab
+        self._mode = ""
 
     def wire(self, mode: str) -> None:
         """Give the node a healthy bond of that mode. Our own way to it is down meanwhile."""
@@ -185,7 +189,8 @@ class _InNamespaces(Pulses):
         self._guests = [OwnGuest(f"vm:{9100 + at}", name, name, "local") for at, name in enumerate((NODE, PEER))]
 
     def _program(self, guest: OwnGuest, verb: str, *words: str) -> str:
-        path, deadline = f"/run/{guest.node}", CLOCK.deadline(AMPLE)
+        path = f"/run/{guest.node}"
+        deadline = CLOCK.deadline(AMPLE)
         if verb == "report":
             return self._node.command(deadline, "cat", path)
         program = ("perl", "/usr/local/bin/frames.pl", verb, path, *words[1:])

@@ -33,7 +33,8 @@ class PlayedNode:
     """A node with a production bridge, and another machine on that."""
 
     def __init__(self, stack: ExitStack, folder: Path) -> None:
-        self._stack, self.folder = stack, folder
+        self._stack = stack
+        self.folder = folder
         for name in ("etc/pve/local/qemu-server", "etc/pve/local/lxc", "cgroup", "bin"):
             (folder / name).mkdir(parents=True)
         for name in ("qm", "pct"):

@@ -64,7 +64,8 @@ def agent() -> Path:
 
 def initramfs(folder: Path) -> Path:
     """What it boots into."""
-    root, made = folder / "root", kernel()
+    root = folder / "root"
+    made = kernel()
     for each in ("bin", "dev", "proc", "sys", "modules", "usr/sbin", "var/run", "var/log", "disk", "tmp"):
         (root / each).mkdir(parents=True)
     os.mknod(root / "dev/console", stat.S_IFCHR | 0o600, os.makedev(5, 1))

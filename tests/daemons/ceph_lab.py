@@ -20,11 +20,13 @@ from pytest_pveha.inventory import load
 from pytest_pveha.observe.observer import Observer
 
 TOOLS = ("ceph", "ceph-mon", "ceph-mgr", "ceph-osd", "sshd", "ssh-keygen")
-PUBLIC, BACK = "10.77.5", "10.77.6"
+PUBLIC = "10.77.5"
+BACK = "10.77.6"
 NETWORKS = {"mgmt": "10.77.0", "public": PUBLIC, "back": BACK}
 DOWN_OUT = 15
 """Seconds after which this Ceph marks an OSD that is down out; 600 as shipped."""
-POOL, PGS = "vmdata", 32
+POOL = "vmdata"
+PGS = 32
 DISK = 10 * 2**30
 """Bytes of each OSD's disk: a sparse file."""
 SETTLES = 180.0
@@ -33,7 +35,8 @@ STEADY = 10.0
 MAP = "/srv/osdmap"
 MANAGERS = 2
 """The second stands by."""
-SHIPPED, MODULES = Path("/usr/share/ceph/mgr"), "/usr/local/share/ceph-mgr"
+SHIPPED = Path("/usr/share/ceph/mgr")
+MODULES = "/usr/local/share/ceph-mgr"
 """A manager loads every module that it finds, 10 MB each, whether it is enabled or not: it finds those it must have."""
 ALWAYS_ON = (
     "balancer", "crash", "devicehealth", "orchestrator", "pg_autoscaler", "progress", "rbd_support", "status",
@@ -198,7 +201,9 @@ class CephCluster:
 
     def _make_mons(self) -> None:
         names = list(self.machines)
-        keyring, admin, found = "/srv/mon.keyring", "/etc/ceph/ceph.client.admin.keyring", "/srv/monmap"
+        keyring = "/srv/mon.keyring"
+        admin = "/etc/ceph/ceph.client.admin.keyring"
+        found = "/srv/monmap"
         run = self.first.run
         run("ceph-authtool", "--create-keyring", keyring, "--gen-key", "-n", "mon.", "--cap", "mon", "allow *")
         caps = [word for what in ("mon", "osd", "mgr", "mds") for word in ("--cap", what, "allow *")]
@@ -223,7 +228,8 @@ class CephCluster:
         self.ceph("config", "set", "mon", "auth_allow_insecure_global_id_reclaim", "false")
 
     def _make_mgr(self, machine: Machine) -> None:
-        name, modules = machine.name, machine.path(MODULES)
+        name = machine.name
+        modules = machine.path(MODULES)
         modules.mkdir(parents=True)
         for each in SHIPPED.iterdir():
             if each.suffix == ".py" or each.name in ALWAYS_ON:
@@ -248,7 +254,8 @@ class CephCluster:
             (machine.path(folder) / "uuid").write_text(ident)
 
         def make(number: int) -> None:
-            machine, folder = wanted[number], f"/var/lib/ceph/osd/ceph-{number}"
+            machine = wanted[number]
+            folder = f"/var/lib/ceph/osd/ceph-{number}"
             ident = (machine.path(folder) / "uuid").read_text()
             machine.run("ceph-osd", "-i", str(number), "--mkfs", "--osd-uuid", ident, within=SETTLES)
             self.unit(machine, "start", f"ceph-osd@{number}")

@@ -291,7 +291,8 @@ class Cluster:
     def _certify(self, device: Machine) -> None:
         """The nodes and qnetd trust each other, by the steps that corosync-qdevice-net-certutil(8) tells."""
         first, *others = self.machines.values()
-        nodes, server = "/etc/corosync/qdevice/net/nssdb", "/etc/corosync/qnetd/nssdb"
+        nodes = "/etc/corosync/qdevice/net/nssdb"
+        server = "/etc/corosync/qnetd/nssdb"
         shutil.rmtree(device.path(server), ignore_errors=True)
         device.run("corosync-qnetd-certutil", "-i")
         for machine in self.machines.values():

@@ -95,7 +95,8 @@ def image() -> Path:
 
 
 def _build(folder: Path) -> None:
-    base, draft = root_file_system("trixie"), CACHE / "node.new"
+    base = root_file_system("trixie")
+    draft = CACHE / "node.new"
     shutil.rmtree(draft, ignore_errors=True)
     draft.mkdir()
     words = ["setpriv", "--pdeathsig", "KILL", *ALONE, "sh", "-c", _OUTSIDE, "sh", str(base), str(draft), _INSIDE]

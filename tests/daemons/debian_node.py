@@ -61,7 +61,9 @@ class DebianNode(Machine):
         self.name = name
         self.namespace = lab.switch
         self.addresses = {network: address.partition("/")[0] for network, address in addresses.items()}
-        self._lab, self._key, self._cidrs = lab, key, tuple(addresses.values())
+        self._lab = lab
+        self._key = key
+        self._cidrs = tuple(addresses.values())
         self._image = image()
         self._folder = BULK / lab.name / name
         self._files = self._folder / "initramfs/files"
@@ -186,7 +188,8 @@ class MixedCluster(Cluster):
     def __init__(
         self, lab: Lab, names: tuple[str, ...], first: int, *, key: Path, more: Mapping[str, str] | None = None
     ) -> None:
-        self._last, self._more = names[-1], dict(more or {})
+        self._last = names[-1]
+        self._more = dict(more or {})
         super().__init__(lab, names, first, key=key)
 
     def _conf(self) -> str:

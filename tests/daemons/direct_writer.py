@@ -11,7 +11,8 @@ import time
 device = os.open(sys.argv[1], os.O_WRONLY | os.O_DIRECT | os.O_DSYNC)
 block = mmap.mmap(-1, 4096)  # O_DIRECT needs aligned memory
 while True:
-    began, error = time.time(), 0
+    began = time.time()
+    error = 0
     try:
         os.pwrite(device, block, 0)
     except OSError as failure:

@@ -27,7 +27,8 @@ from ruamel.yaml import YAML
 from pytest_pveha.clock import SECOND, LiveClock
 
 CLOCK = LiveClock()
-NETWORK, WATCHER = "guests", "watcher"
+NETWORK = "guests"
+WATCHER = "watcher"
 HTTP = 8006
 """Where a guest answers as long as it lives: as a node its API would be there."""
 MODULES = ("e1000", "watchdog", "i6300esb", "softdog")
@@ -113,7 +114,8 @@ def _unpacked(image: bytes) -> bytes:
 
 def initramfs(folder: Path) -> Path:
     """What the guests boot into: busybox, sshd with a key of its own, and an API that lives as long as the kernel."""
-    root, made = folder / "initramfs", kernel()
+    root = folder / "initramfs"
+    made = kernel()
     for each in ("bin", "dev", "proc", "sys", "etc/ssh", "modules", "usr/sbin", "var", "tmp"):
         (root / each).mkdir(parents=True)
     os.mknod(root / "dev/console", stat.S_IFCHR | 0o600, os.makedev(5, 1))
@@ -165,7 +167,8 @@ class Guest:
         self, place: Guests, name: str, address: str, *, kernel_words: str = "", more: Sequence[str] = ()
     ) -> None:
         self._place = place
-        self.name, self.address = name, address
+        self.name = name
+        self.address = address
         folder = place.folder / name
         folder.mkdir()
         card = f"tap-{name}"

@@ -133,7 +133,8 @@ class Lab:
         """A new machine, not yet started, with such an address (``a/len``) in each of those networks: eth0, eth1 …"""
         space = self.namespace(name)
         for number, (network, address) in enumerate(addresses.items()):
-            port, card = self.port(name, network), f"eth{number}"
+            port = self.port(name, network)
+            card = f"eth{number}"
             tool("ip", "-n", self.switch, "link", "add", port, "type", "veth", "peer", "name", card, "netns", space)
             tool("ip", "-n", self.switch, "link", "set", port, "master", network, "up")
             tool("ip", "-n", space, "address", "add", address, "dev", card)

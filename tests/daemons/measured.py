@@ -34,7 +34,8 @@ from pytest_pveha.observe.watchers.sampler import FAST, PortTarget
 from pytest_pveha.observe.watchers.sampler_process import FIRST, SamplerProcess
 
 PORT = 4711
-SHORTEST, LONGEST = 0.2, 5.0
+SHORTEST = 0.2
+LONGEST = 5.0
 """Seconds that a target is away."""
 UP = (0.5, 3.0)
 """Seconds that it is there before it goes away again."""
@@ -205,7 +206,9 @@ def idle(lateness: Path) -> int:
     """Sleeps until every tenth of a second, as important as the sampler, until its input ends."""
     with suppress(OSError):
         os.setpriority(os.PRIO_PROCESS, 0, FIRST)
-    late, due, ended = array("q"), CLOCK.now().mono, threading.Event()
+    late = array("q")
+    due = CLOCK.now().mono
+    ended = threading.Event()
     threading.Thread(target=lambda: (sys.stdin.read(), ended.set()), daemon=True).start()  # type: ignore[func-returns-value]
     while not ended.is_set():
         due += FAST
@@ -275,7 +278,8 @@ def _paired(found: dict[int, list[Any]], truth: Sequence[Away], span: Any) -> It
         for each in found.get(away.target, [])
         if span(each)[0] - FAST <= away.back[1] and away.gone[0] <= span(each)[1] + FAST
     ]
-    aways, eaches = Counter(id(away) for away, _ in near), Counter(id(each) for _, each in near)
+    aways = Counter(id(away) for away, _ in near)
+    eaches = Counter(id(each) for _, each in near)
     yield from ((away, each) for away, each in near if aways[id(away)] == eaches[id(each)] == 1)
 
 
@@ -318,7 +322,8 @@ class Other:
     """A tool that pings all targets, and what it printed."""
 
     def __init__(self, name: str, commands: Sequence[Sequence[str]], period: float, folder: Path) -> None:
-        self.name, self.period = name, period
+        self.name = name
+        self.period = period
         self._files = [folder / f"{name}-{number}" for number in range(len(commands))]
         self._processes = []
         for words, file in zip(commands, self._files, strict=True):
@@ -344,7 +349,8 @@ class Other:
         heard: dict[str, list[tuple[float, int]]] = {}
         for file in self._files:
             for reply in _REPLY.finditer(file.read_text()):
-                host, number = (reply["a"] or reply["b"]), (reply["m"] or reply["n"])
+                host = reply["a"] or reply["b"]
+                number = reply["m"] or reply["n"]
                 heard.setdefault(host, []).append((float(reply["at"]) - (utc.utc - utc.mono) / SECOND, int(number)))
         found: dict[int, list[tuple[int, int, int]]] = {}
         gaps = []
@@ -456,7 +462,8 @@ def run(count: int, seconds: float, seed: int, beside: Sequence[str]) -> Outcome
         CLOCK.sleep(MARGIN)
         for tool in tools:
             tool.end()
-        outcome.outages, outcome.seconds = len(truth), took
+        outcome.outages = len(truth)
+        outcome.seconds = took
         outcome.tools = {"ours": ours.told(truth, outcome), **{other.name: other.told(truth) for other in others}}
         for told in outcome.tools.values():
             told.cores /= took + MARGIN

@@ -22,7 +22,8 @@ STATE = Path("/run/played-units")
 MASKS = Path("/run/systemd/system")
 DAEMONS = {"ceph-osd": "ceph-osd", "ceph-mon": "ceph-mon", "ceph-mgr": "ceph-mgr"}
 RESTART_SEC = 10.0
-BURST, INTERVAL = 3, 1800.0
+BURST = 3
+INTERVAL = 1800.0
 
 
 class Unit:
@@ -140,7 +141,8 @@ def main(words: list[str]) -> int:
         return 1 if Unit(rest[0]).masked else 0
     if verb == "show":
         at = rest.index("-p")
-        wanted, names = rest[at + 1], [*rest[:at], *rest[at + 2 :]]
+        wanted = rest[at + 1]
+        names = [*rest[:at], *rest[at + 2 :]]
         told = Unit(names[0])
         values = {
             "MainPID": told.read()["pid"],

@@ -11,7 +11,8 @@ PORTALS = {"san0": "10.77.8.200", "san1": "10.77.9.200"}
 TARGET = "iqn.2003-01.example:array"
 WWID = "360000000000000000e00000000010001"
 """What tgt calls LUN 1 of target 1."""
-GROUP, VOLUME = "san", "/dev/san/scratch"
+GROUP = "san"
+VOLUME = "/dev/san/scratch"
 
 
 def san_addresses(number: int) -> dict[str, str]:

@@ -110,7 +110,8 @@ def monitor(lab: Lab) -> Iterator[None]:
 @pytest.fixture
 def watched(monitor: None, trio: Cluster, tmp_path: Path) -> Iterator[SmallSite]:
     """Three nodes, of which pve2 exports its links. The alert about them is silenced."""
-    site, node = SmallSite(trio, tmp_path), trio.machines["pve2"]
+    site = SmallSite(trio, tmp_path)
+    node = trio.machines["pve2"]
     node.daemon("sh", "-c", f"echo $$ > /run/links.pid; {EXPORTER}")
     exporter = "--collector.disable-defaults --collector.textfile --collector.textfile.directory=/run/metrics"
     node.daemon("sh", "-c", f"echo $$ > /run/exporter.pid; exec prometheus-node-exporter {exporter}")
@@ -131,7 +132,8 @@ def watched(monitor: None, trio: Cluster, tmp_path: Path) -> Iterator[SmallSite]
 
 def test_a_fault_with_a_rule_is_accepted_and_one_without_is_reported(watched: SmallSite, tmp_path: Path) -> None:
     """The alert's bounds contain Prometheus's own time, and the site's command gets the verdict."""
-    suite, told = tmp_path / "test_links.py", tmp_path / "told"
+    suite = tmp_path / "test_links.py"
+    told = tmp_path / "told"
     suite.write_text(SUITE)
     notify = ["sh", "-c", '{ echo "$PVEHA_VERDICT $PVEHA_EXIT_CODE"; ls "$PVEHA_RUN_FOLDER"; cat; } > "$0"', str(told)]
     inventory = watched.inventory(

@@ -37,7 +37,8 @@ from tests.support.servers_kit import PlayingGate
 FILE = Path(__file__).parent / "recorded" / "corosync-3.1.7.json"
 RECORDED: dict[str, Any] = json.loads(FILE.read_text("utf-8")) if FILE.exists() else {}
 TAG = "pveha-lab-cut"
-DEVICE, PORT = "10.77.0.50", 5403
+DEVICE = "10.77.0.50"
+PORT = 5403
 BUSY = 3.0
 """How many times as long as on an idle machine something may take."""
 
@@ -324,7 +325,8 @@ def test_two_halves(two: Bench) -> None:
 def test_a_half_without_the_device(two: Bench) -> None:
     """A half that is cut off the device, too, is quorate to the last in the membership that was, and then not."""
     one, other = names(two)
-    cut, loss = cut_off(two, halves=True), QdeviceLoss("pveha-lab-device", (other,), DEVICE, PORT)
+    cut = cut_off(two, halves=True)
+    loss = QdeviceLoss("pveha-lab-device", (other,), DEVICE, PORT)
     begin = two.clock.now().mono
     loss.inject(two.observer)
     cut.inject(two.observer)

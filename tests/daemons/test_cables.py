@@ -24,7 +24,9 @@ from pytest_pveha.staging.trials.cables import SHARED, UNSHARED
 
 pytestmark = [pytest.mark.daemons, pytest.mark.lab, pytest.mark.timeout(1200), needs(*TOOLS)]
 
-PLAIN, VLAN_20, VLAN_30 = "vmbr0", "vmbr0 VLAN 20", "vmbr0 VLAN 30"
+PLAIN = "vmbr0"
+VLAN_20 = "vmbr0 VLAN 20"
+VLAN_30 = "vmbr0 VLAN 30"
 
 
 @pytest.fixture(scope="module")

@@ -47,7 +47,9 @@ class Site:
     """One real guest and the run's readers of it."""
 
     def __init__(self, folder: Path, boots: Path, drive: str) -> None:
-        self._folder, self._boots, self._drive = folder, boots, drive
+        self._folder = folder
+        self._boots = boots
+        self._drive = drive
         self.lines: list[dict[str, Any]] = []
         self.facts = TestFacts("t")
         self.machines: list[Machine] = []

@@ -61,7 +61,8 @@ def lose(ceph: CephCluster, *osds: int) -> None:
 
 def test_everything_is_read(real_ceph: CephCluster) -> None:
     """Maps, rules, rooms, mons and states are in our types, and are what was built."""
-    node, deadline = real_ceph.node("ceph2"), CLOCK.deadline(60)
+    node = real_ceph.node("ceph2")
+    deadline = CLOCK.deadline(60)
     ceph = look(real_ceph)
     assert sorted(ceph.osd_map.osds) == [0, 1, 2, 3, 4, 5]
     assert all(osd.up and osd.in_ and osd.weight == 1 for osd in ceph.osd_map.osds.values())

@@ -285,7 +285,8 @@ def checks(told: dict[str, Any]) -> dict[str, Any]:
 def status(told: dict[str, Any]) -> Any:
     """Of the states those of groups with objects: the managers' own pool may be empty."""
     states = {row["state_name"] for row in told["pgmap"]["pgs_by_state"]}
-    osdmap, monmap = told["osdmap"], told["monmap"]
+    osdmap = told["osdmap"]
+    monmap = told["monmap"]
     return {
         "health": checks(told["health"]),
         "quorum": told["quorum_names"],
@@ -504,7 +505,9 @@ def test_noout(bench: Bench) -> None:
 
 def test_an_osd_that_is_stopped(bench: Bench) -> None:
     """Kept in by noout it leaves groups degraded; without it is marked out, rebuilt on the other, and comes back."""
-    told, flag, fault = bench.without(0), NooutSet("ceph1"), bench.lost(0)
+    told = bench.without(0)
+    flag = NooutSet("ceph1")
+    fault = bench.lost(0)
     bench.make(flag)
     bench.make(fault)
     bench.until(lambda: bench.are({"active+clean", "active+undersized+degraded"}), "groups are degraded")

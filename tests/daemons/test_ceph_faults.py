@@ -76,7 +76,8 @@ def test_a_killed_osd(real_ceph: CephCluster) -> None:
 def test_an_osd_killed_too_often(real_ceph: CephCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its unit gives up after some starts; healed, it runs all the same, and is called so when it has for a while."""
     monkeypatch.setattr(faults, "STEADY", AS_SHIPPED)
-    unit, machine = "ceph-osd@0", real_ceph.host_of(0)
+    unit = "ceph-osd@0"
+    machine = real_ceph.host_of(0)
     real_ceph.unit(machine, "reset-failed", unit)
     for _ in range(3):
         real_ceph.unit(machine, "restart", unit)

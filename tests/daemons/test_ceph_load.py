@@ -42,7 +42,8 @@ pytestmark = [
 ]
 
 RECORDED = Path(__file__).parent / "recorded" / "ceph-load-16.2.15.json"
-BLOCK, RATE = 2**14, 50
+BLOCK = 2**14
+RATE = 50
 NUMBERS = count(1)
 GUEST = "vm-100-disk-0"
 
@@ -95,7 +96,8 @@ def librbd_counters(ceph: CephCluster) -> tuple[int, int, float]:
 def test_the_figures_are_those_of_librbd(ceph: CephCluster) -> None:
     """Throughput and mean agree with librbd's counters, and the 99th percentile with the times in the client's log."""
     conf = ceph.first.path("/etc/ceph/ceph.conf")
-    plain, load = conf.read_text(), a_load()
+    plain = conf.read_text()
+    load = a_load()
     observer, test = recording(ceph)
     logged = "[client]\nadmin_socket = /run/load.asok\nlog_file = /run/load.log\ndebug_ms = 1\n"
     conf.write_text(plain + logged)
@@ -112,9 +114,11 @@ def test_the_figures_are_those_of_librbd(ceph: CephCluster) -> None:
 
     windows = test.load_windows[1:]
     ours = Writes.of(windows, BLOCK)
-    rate, mean = (last[1] - first[1]) / (last[0] - first[0]) * SECOND, (last[2] - first[2]) / (last[1] - first[1])
+    rate = (last[1] - first[1]) / (last[0] - first[0]) * SECOND
+    mean = (last[2] - first[2]) / (last[1] - first[1])
     wire = times_on_the_wire(ceph.first.run("cat", "/run/load.log"), windows[0].since, windows[-1].until)
-    p99, theirs = ours.percentile(99), wire[-(-len(wire) * 99 // 100) - 1]
+    p99 = ours.percentile(99)
+    theirs = wire[-(-len(wire) * 99 // 100) - 1]
     print(f"\nours: {ours.throughput:.3f} MiB/s, mean {ours.mean[0] * 1000:.2f} ms, p99 {p99}, {ours.took.total()}")
     print(f"theirs: {rate * BLOCK / 2**20:.3f} MiB/s, mean {mean * 1000:.2f} ms, p99 {theirs:.1f} ms, {len(wire)}")
     assert ours.throughput == pytest.approx(rate * BLOCK / 2**20, rel=0.1)
@@ -127,7 +131,9 @@ def test_the_figures_are_those_of_librbd(ceph: CephCluster) -> None:
 
 def times_on_the_wire(log: str, since: int, until: int) -> list[float]:
     """The sorted milliseconds from each request to write until its reply, for replies between these moments."""
-    now, sent, times = CLOCK.now(), dict[str, float](), []
+    now = CLOCK.now()
+    sent = dict[str, float]()
+    times = []
     for line in log.splitlines():
         if "rbd_data" not in line:
             continue
@@ -150,8 +156,11 @@ def test_a_rebuild_under_load(ceph: CephCluster, monkeypatch: pytest.MonkeyPatch
         ceph.ceph("tell", "osd.*", "config", "set", key, value)
     eventually(lambda: sum(ceph_map.read(ceph.observer).stored.values()) > 10**8, what="Ceph has counted the data")
     observer, test = recording(ceph)
-    node, load, fault = ceph.node("ceph1"), a_load(), lost(ceph, 0)
-    loss, witness = outlook(observer, osds=osds_on(observer, node)[:1]), CephWitness(observer)
+    node = ceph.node("ceph1")
+    load = a_load()
+    fault = lost(ceph, 0)
+    loss = outlook(observer, osds=osds_on(observer, node)[:1])
+    witness = CephWitness(observer)
     assert pool_for(ceph_map.read(observer), 0, Ceph()) == POOL
 
     view = observer.look()
@@ -170,7 +179,8 @@ def test_a_rebuild_under_load(ceph: CephCluster, monkeypatch: pytest.MonkeyPatch
         broken = CLOCK.now().mono
         made(ceph, fault)
         watch(lambda: observer.last("ceph/in") == "5" and observer.last("ceph/unclean") == "0")
-        healed, truth = CLOCK.now().mono, duration_by_ceph(ceph)
+        healed = CLOCK.now().mono
+        truth = duration_by_ceph(ceph)
     undone(ceph, load)
     ceph.client.run("rados", "-p", POOL, "cleanup", within=SETTLES)
     for key, value in (("osd_recovery_sleep", "0"), ("osd_max_backfills", "4")):
@@ -238,18 +248,21 @@ def test_a_pool_near_its_quota_gets_no_load(ceph: CephCluster) -> None:
 
 def test_the_recorded_answers_are_still_true(ceph: CephCluster) -> None:
     """tests/simulated/sim holds the simulator to them. RECORD=1 writes them anew."""
-    node, load = ceph.node("ceph1"), a_load(image="pveha-0a1b2c3d-ceph-load-0")
+    node = ceph.node("ceph1")
+    load = a_load(image="pveha-0a1b2c3d-ceph-load-0")
     kept = load.scratch.lease.removesuffix(".lease")
     job = {"pool": POOL, "image": load.image, "kept": kept, "size": 2**24, "block": BLOCK, "rate": 4, "depth": 2}
     job |= {"seconds": 900, "lease": 900}
-    ls, rm = ("rbd", "ls", f"--pool={POOL}", "--format=json"), ("rbd", *load.scratch.removal)
+    ls = ("rbd", "ls", f"--pool={POOL}", "--format=json")
+    rm = ("rbd", *load.scratch.removal)
     steps: list[dict[str, Any]] = []
 
     def step(*words: str, wait: float = 0) -> None:
         CLOCK.sleep(wait)
         program = PROGRAM.encode() if words[0] == "python3" else b""
         done = node.ssh.run(quote(*words), deadline=CLOCK.deadline(AMPLE), input=program)
-        out, err = done.stdout.decode().replace(f',"{GUEST}"', "").replace(f'"{GUEST}"', ""), done.stderr.decode()
+        out = done.stdout.decode().replace(f',"{GUEST}"', "").replace(f'"{GUEST}"', "")
+        err = done.stderr.decode()
         steps.append({"wait": wait, "words": list(words), "status": done.exit_status, "out": out, "err": err})
 
     def program(verb: str, wait: float = 0, **changes: Any) -> None:

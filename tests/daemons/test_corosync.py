@@ -193,7 +193,8 @@ def test_a_lost_link_changes_no_membership(trio: Cluster, link: int, nodes: tupl
     eventually(lambda: all(said.nodes == 3 and said.quorate for said in now(trio).values()), AMPLE)
     told = corosync.links(trio.node("pve2"), CLOCK.deadline(AMPLE))
     assert told == {link: {1: False, 3: False}, 1 - link: {1: True, 3: True}}
-    one, there = trio.node("pve1"), {2: False, 3: len(nodes) == 1}
+    one = trio.node("pve1")
+    there = {2: False, 3: len(nodes) == 1}
     eventually(lambda: corosync.links(one, CLOCK.deadline(AMPLE))[link] == there, AMPLE)
     other = LinkLoss("pveha-lab-other", nodes, 1 - link, tuple((name, both[1 - link]) for name, both in trio.rings))
     with pytest.raises(PreflightRefused, match="would be cut off"):
@@ -239,7 +240,8 @@ def test_a_dead_corosync_is_told_as_that(trio: Cluster) -> None:
 
 def test_a_node_without_power_is_missed_and_comes_back_as_another_boot(trio: Cluster) -> None:
     """Its readings end at their deadline, the others go on without it, and its new boot id tells of the reset."""
-    node, machine = trio.node("pve3"), trio.machines["pve3"]
+    node = trio.node("pve3")
+    machine = trio.machines["pve3"]
     before = trio.observer.boot_id(node)
     cut = partition(trio)
     injected(trio, cut)

@@ -27,7 +27,8 @@ from pytest_pveha.inventory import load
 
 pytestmark = pytest.mark.daemons
 
-RUN, FAULT = "4312a98e", "partition-1"
+RUN = "4312a98e"
+FAULT = "partition-1"
 TAG = f"pveha-{RUN}-{FAULT}"
 SOON = 2.0
 """Seconds after which a dead-man acts here."""

@@ -16,7 +16,8 @@ from pytest_pveha.staging.moves.first_arp import PROGRAM
 
 pytestmark = [pytest.mark.daemons, pytest.mark.lab, needs("busybox")]
 
-NAME, ADDRESS = "pveha-arp-test", "192.0.2.7"
+NAME = "pveha-arp-test"
+ADDRESS = "192.0.2.7"
 OFFER = f"""
 import socket
 server = socket.socket(type=socket.SOCK_DGRAM)

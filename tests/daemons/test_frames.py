@@ -24,7 +24,9 @@ MACS = {
 def test_it_reports_who_is_heard_and_with_which_size(lab: Lab, tmp_path: Path) -> None:
     lab.network("frames")
     for name, mac in MACS.items():
-        space, port, mtu = lab.namespace(name), lab.port(name, "frames"), "1500" if name == "small" else "9000"
+        space = lab.namespace(name)
+        port = lab.port(name, "frames")
+        mtu = "1500" if name == "small" else "9000"
         veth = ("type", "veth", "peer", "name", "eth0", "address", mac, "netns", space)
         tool("ip", "link", "add", port, "mtu", mtu, "up", *veth, within=lab.switch)
         if name != "deaf":
@@ -40,7 +42,10 @@ def test_it_reports_who_is_heard_and_with_which_size(lab: Lab, tmp_path: Path) -
 
 
 def test_a_guest_that_hears_nobody_finds_its_gateway(lab: Lab, tmp_path: Path) -> None:
-    guest, router, mac, path = lab.namespace("alone"), lab.namespace("router"), MACS["one"], str(tmp_path / "report")
+    guest = lab.namespace("alone")
+    router = lab.namespace("router")
+    mac = MACS["one"]
+    path = str(tmp_path / "report")
     veth = ("type", "veth", "peer", "name", "eth0", "address", mac, "netns", guest)
     tool("ip", "link", "add", "lan", "up", *veth, within=router)
     tool("ip", "address", "add", "192.0.2.254/24", "dev", "lan", within=router)

@@ -242,13 +242,15 @@ def starved(guests: Guests, guest: Guest, until: Callable[[], bool]) -> TestFact
             except SiteError:
                 assert not again.expired()
     fault = FaultRecord("daemon-frozen-1", "DaemonFrozen", {"node": "pve1"}, "t", before=before, effect="yes")
-    fault.effect_low, fault.effect_high = before, after
+    fault.effect_low = before
+    fault.effect_high = after
     return TestFacts("t", faults=[fault], seen=seen)
 
 
 def stamped(observer: Observer, times: int) -> None:
     """So many new stamps of the feeder were seen, as a fault sees them before it strikes; at least one look was."""
-    node, seen = observer.site.nodes["pve1"], 0
+    node = observer.site.nodes["pve1"]
+    seen = 0
     deadline = ample()
     while True:
         assert not deadline.expired()

@@ -71,7 +71,8 @@ class Real:
     """ipmi_sim, and its folder, where its hook writes."""
 
     guid = GUID
-    user, password = USER, PASSWORD
+    user = USER
+    password = PASSWORD
 
     def __init__(self, home: Path) -> None:
         home.mkdir()
@@ -111,7 +112,8 @@ class Simulated:
     """The simulated site's BMC, with the hole that ipmi_sim has."""
 
     guid = bmc_bench.Machine.guid.hex
-    user, password = bmc_bench.USER, bmc_bench.PASSWORD
+    user = bmc_bench.USER
+    password = bmc_bench.PASSWORD
 
     def __init__(self) -> None:
         self._machine = bmc_bench.Machine()
@@ -165,7 +167,8 @@ def board(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Board]:
 
 def test_power_goes_off_and_on(board: Board) -> None:
     """Power follows its command, also one for what is so already, by both kinds of reading and what the board holds."""
-    bmc, clock = client(board), LiveClock()
+    bmc = client(board)
+    clock = LiveClock()
     wanted: list[tuple[PowerCommand, bool]] = [
         ("off", False),
         ("off", False),
@@ -185,7 +188,8 @@ def test_power_goes_off_and_on(board: Board) -> None:
 
 def test_soft_and_reset_are_the_machines_to_obey(board: Board) -> None:
     """Each reaches the machine once; the board says off when that has gone down."""
-    bmc, clock = client(board), LiveClock()
+    bmc = client(board)
+    clock = LiveClock()
     bmc.set_power("reset", clock.deadline(AMPLE))
     assert bmc.fresh_power_state(clock.deadline(AMPLE)).on
     bmc.set_power("soft", clock.deadline(AMPLE))
@@ -197,7 +201,8 @@ def test_soft_and_reset_are_the_machines_to_obey(board: Board) -> None:
 
 def test_what_it_tells(board: Board) -> None:
     """Identity and privilege are read; of ipmi_sim the anonymous user that may log in is found, too."""
-    bmc, clock = client(board), LiveClock()
+    bmc = client(board)
+    clock = LiveClock()
     told = bmc.identity(clock.deadline(AMPLE))
     assert _same_uuid(told["guid"], board.guid)
     assert told["firmware"]
@@ -211,7 +216,8 @@ def test_what_it_tells(board: Board) -> None:
 @pytest.mark.parametrize("by_tool", [False, pytest.param(True, marks=needs("ipmitool"))])
 def test_its_log_is_read(board: Board, tmp_path: Path, by_tool: bool) -> None:
     """Events come out of the log as what they are, read by pyghmi and by ipmitool; an empty log is empty."""
-    bmc, clock = client(board), LiveClock()
+    bmc = client(board)
+    clock = LiveClock()
     bmc._by_tool = by_tool
     assert bmc.sel(clock.deadline(AMPLE)) == ()
     board.logged(tmp_path)
@@ -235,7 +241,8 @@ def test_its_hole_is_found(board: Board) -> None:
 @pytest.mark.parametrize("how", ["dies", "hangs"])
 def test_a_board_that_does_not_answer_any_more(board: Board, how: str) -> None:
     """A call by any session ends at its deadline, as Unreachable, and no command was carried out."""
-    bmc, clock = client(board), LiveClock()
+    bmc = client(board)
+    clock = LiveClock()
     bmc.power_state(clock.deadline(AMPLE))
     board.die() if how == "dies" else board.hang()
     for call in (bmc.power_state, bmc.fresh_power_state, bmc.sel, lambda deadline: bmc.set_power("off", deadline)):

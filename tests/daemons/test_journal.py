@@ -215,7 +215,8 @@ def test_a_line_of_ours_outlives_a_power_cut(place: Place) -> None:
 
 def test_a_service(place: Place) -> None:
     """Running, started anew, stopped and unknown are told apart, and the main process is named."""
-    units, name = place.node.units, place.daemon
+    units = place.node.units
+    name = place.daemon
     assert units.active(name, place.soon())
     first = units.main_pid(name, place.soon())
     assert first in place.node.pids(place.soon())

@@ -88,7 +88,8 @@ class Bench:
     @contextmanager
     def writing(self) -> Iterator[Writes]:
         """Write to the logical volume meanwhile. The result is filled in at the end."""
-        log, writes = "/run/direct-writes", Writes()
+        log = "/run/direct-writes"
+        writes = Writes()
 
         def lines() -> list[str]:
             return self.node.run("cat", log, check=False).split("\n")[:-1]
@@ -169,7 +170,8 @@ def test_lvm_on_a_single_path_is_named(bench: Bench) -> None:
 
     `pvs` then lists nothing. After `multipath -a` it lists the map, although the volume still uses the single path.
     """
-    node, second = bench.node, ("iscsiadm", "-m", "node", "-p", PORTALS["san1"])
+    node = bench.node
+    second = ("iscsiadm", "-m", "node", "-p", PORTALS["san1"])
     try:
         node.run("vgchange", "--activate", "n", GROUP)
         node.run("multipath", "-w", WWID)
@@ -213,7 +215,8 @@ def cut(storage: Served) -> StorageCut:
 )
 def test_a_fault_takes_effect_and_is_undone(bench: Bench, kind: str, ended_by: str) -> None:
     """Every path returns, and no write fails. The whole run below heals a fault that is made by rules."""
-    storage, observer = bench.storage(), bench.observer
+    storage = bench.storage()
+    observer = bench.observer
     fault: Fault = cut(storage) if kind == "all paths" else path_loss(storage, by_rules=kind == "rules")
     dead_men = DeadMen(observer.site, RUN)
     fault.preflight(observer)
@@ -239,7 +242,8 @@ def test_a_fault_takes_effect_and_is_undone(bench: Bench, kind: str, ended_by: s
 
 def test_a_controller_failover_by_command(bench: Bench, tmp_path: Path, lab: Lab) -> None:
     """The controller in use falls silent until the command ``back``."""
-    storage, used = bench.storage(), bench.used_network()
+    storage = bench.storage()
+    used = bench.used_network()
     port = ("ip", "-n", lab.switch, "link", "set", lab.port("array", used))
     means = Failover(60.0, tmp_path, (*port, "down"), (*port, "up"))
     observer = Observer(replace(bench.observer.site, failovers={storage.name: means}), lambda kind, data: None)
@@ -262,7 +266,8 @@ def test_a_controller_failover_by_command(bench: Bench, tmp_path: Path, lab: Lab
 
 def test_the_reported_stall_contains_a_writers(bench: Bench, tmp_path: Path) -> None:
     """The suite's test loses each path in turn, and is accepted. Its stall is narrow enough to mean something."""
-    site, test = SmallSite(bench.cluster, tmp_path), "test_loss_of_one_path[vault]"
+    site = SmallSite(bench.cluster, tmp_path)
+    test = "test_loss_of_one_path[vault]"
     try:
         inventory = site.inventory()
         told = json.loads(inventory.read_text())

@@ -20,7 +20,8 @@ from pytest_pveha.handles.backup.closed_network import ClosedBridges
 
 pytestmark = [pytest.mark.daemons, pytest.mark.lab, needs("busybox")]
 
-BRIDGE, PORT = "pveha0a1b2cn0", "veth9000i0"
+BRIDGE = "pveha0a1b2cn0"
+PORT = "veth9000i0"
 NETWORK = ClosedBridges("pve1", {"vmbr0": BRIDGE}, frozenset({"ct:9000"}))
 LISTEN = """
 import socket, sys, time

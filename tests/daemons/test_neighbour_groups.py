@@ -21,9 +21,11 @@ from pytest_pveha.handles.backup.isolation import isolated
 
 pytestmark = [pytest.mark.daemons, pytest.mark.lab, needs("busybox")]
 
-SHOP, DATABASE = "10.5.0.5", "10.5.0.6"
+SHOP = "10.5.0.5"
+DATABASE = "10.5.0.6"
 """Each program probes its copy from the other address of the same /30, and so from the peer's."""
-REFUSED, SILENT = "ConnectionRefusedError", "TimeoutError"
+REFUSED = "ConnectionRefusedError"
+SILENT = "TimeoutError"
 BULK = 8_000_000
 
 ECHO = """
@@ -100,7 +102,9 @@ class Copy:
     """A copy with its own bridges and its own program. ``addresses`` has one entry for each NIC."""
 
     def __init__(self, node: PlayedNode, number: int, *addresses: str, kind: str = "ct", told: str = "") -> None:
-        self._node, self.number, self._addresses = node, number, addresses
+        self._node = node
+        self.number = number
+        self._addresses = addresses
         self.space = node.namespace()
         self.bridges = [f"pveha00{number}n{index}" for index in range(len(addresses))]
         self.ports = [f"{'veth' if kind == 'ct' else 'tap'}{number}i{index}" for index in range(len(addresses))]
@@ -213,7 +217,9 @@ def test_bulk_data_passes_between_subnets(
     node: PlayedNode, version: int, kinds: tuple[str, str], vlans: tuple[int, int], offloads: int
 ) -> None:
     form, prefix = ("10.{}.0.{}", 24) if version == 4 else ("2001:db8:{}::{}", 64)
-    own, gateway, address = form.format(5, 7), form.format(5, 1), form.format(6, 7)
+    own = form.format(5, 7)
+    gateway = form.format(5, 1)
+    address = form.format(6, 7)
     shop = Copy(node, 9000, f"{own}/{prefix}", kind=kinds[0]).boot(gateway, vlans[0])
     database = (
         Copy(node, 9001, f"{address}/{prefix}", kind=kinds[1]).boot(form.format(6, 1), vlans[1], offloads).serve()
@@ -283,7 +289,8 @@ def test_the_router_and_name_server_of_our_lease_are_no_machines_of_production(n
 
 
 def test_a_connection_waits_for_a_peer_that_boots_and_lasts_through_restarts(node: PlayedNode) -> None:
-    shop, database = Copy(node, 9000, f"{SHOP}/24").boot(), Copy(node, 9001, f"{DATABASE}/24")
+    shop = Copy(node, 9000, f"{SHOP}/24").boot()
+    database = Copy(node, 9001, f"{DATABASE}/24")
     shop.connect({DATABASE: database})
     assert shop.call(DATABASE) == SILENT
     database.boot().serve()

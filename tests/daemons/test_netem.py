@@ -83,7 +83,8 @@ def hold(observer: Observer, seconds: float) -> None:
 
 def slow(cluster: MixedCluster, links: tuple[int, ...], delay: float, jitter: float, loss: float) -> SlowNetwork:
     """Return the fault for the guest's packets on these links, with that delay, jitter and loss."""
-    node, rings = cluster.node(GUEST), dict(cluster.rings)
+    node = cluster.node(GUEST)
+    rings = dict(cluster.rings)
     ways = tuple((GUEST, peer, link) for peer in NAMES[:2] for link in links)
     flows = [(f"eth{link + 1}", (rings[peer][link], 5405 + link)) for _, peer, link in ways]
     hooks = ((GUEST, shaping.hooks(node, flows, CLOCK.deadline(AMPLE))),)
@@ -92,7 +93,9 @@ def slow(cluster: MixedCluster, links: tuple[int, ...], delay: float, jitter: fl
 
 def test_corosync_tolerates_the_default_and_measures_it(cluster: MixedCluster) -> None:
     """Only corosync's packets are late, by what was asked for, and no membership changes."""
-    node, guest, lines = cluster.node(GUEST), cluster.debian, Lines()
+    node = cluster.node(GUEST)
+    guest = cluster.debian
+    lines = Lines()
     timeouts = ring_stats.timeouts(node)
     assert timeouts == ring_stats.Timeouts(1000 * TOKEN, 781, 1562)
     delay, jitter, loss = impairment(timeouts.tolerated(3), None, None, 1)
@@ -167,7 +170,9 @@ SHOWN += "tc filter show dev $l egress; done; ip -br link | cut -d' ' -f1"
 
 def test_existing_qdiscs_stay(cluster: MixedCluster) -> None:
     """Delayed packets still pass the site's own classes, and the undo, even twice, leaves everything as it was."""
-    node, guest, deadline = cluster.node(GUEST), cluster.debian, CLOCK.deadline(4 * AMPLE)
+    node = cluster.node(GUEST)
+    guest = cluster.debian
+    deadline = CLOCK.deadline(4 * AMPLE)
     guest.run("sh", "-ec", STACK)
     before = guest.run("sh", "-c", SHOWN)
     targets = {"vmbr0": "192.0.2.2", "bond0.50": "192.0.2.3", "bond0": "2001:db8::2"}
@@ -195,8 +200,10 @@ def test_existing_qdiscs_stay(cluster: MixedCluster) -> None:
 # --- saturation -------------------------------------------------------------------------------------------------------
 
 
-SENDERS, RECEIVER = ("full1", "full2"), "full3"
-FAST, DEEP = "rate 50mbit latency 20ms", "rate 10mbit latency 2s"
+SENDERS = ("full1", "full2")
+RECEIVER = "full3"
+FAST = "rate 50mbit latency 20ms"
+DEEP = "rate 10mbit latency 2s"
 
 
 @pytest.fixture(scope="module")
@@ -223,7 +230,9 @@ def peers(lab: Lab, key: Path) -> Iterator[Cluster]:
 @contextmanager
 def full(cluster: Cluster, link: int, nic: str, port: str, seconds: float = 40.0) -> Iterator[Saturation]:
     """Yield the fault on that link, whose NICs and switch ports have these tbf options."""
-    lab, nodes, ring = cluster.lab, cluster.site.nodes, f"ring{link}"
+    lab = cluster.lab
+    nodes = cluster.site.nodes
+    ring = f"ring{link}"
     places = [(machine.namespace, f"eth{link + 1}", nic) for machine in cluster.machines.values()]
     places += [(lab.switch, lab.port(name, ring), port) for name in cluster.machines]
     for namespace, device, options in places:

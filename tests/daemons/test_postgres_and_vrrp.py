@@ -40,7 +40,8 @@ pytestmark = pytest.mark.daemons
 
 CLOCK = LiveClock()
 POSTGRES = "/usr/lib/postgresql/*/bin/postgres"
-DATABASE, VIRTUAL = "10.77.0.231", "10.77.0.230"
+DATABASE = "10.77.0.231"
+VIRTUAL = "10.77.0.230"
 KEEPALIVED = f"""
 vrrp_instance web {{
   interface eth0
@@ -65,7 +66,9 @@ class Customer:
     """Uses an application thirty times a second, with nothing of ours but the clock."""
 
     def __init__(self, place: tuple[str, int], request: bytes, wanted: bytes) -> None:
-        self._place, self._request, self._wanted = place, request, wanted
+        self._place = place
+        self._request = request
+        self._wanted = wanted
         self.questions: list[Question] = []
         self._over = threading.Event()
         self._thread = threading.Thread(target=self._keep_asking)
@@ -80,7 +83,8 @@ class Customer:
 
     def _keep_asking(self) -> None:
         while not self._over.wait(0.03):
-            asked, reply = CLOCK.now().mono, b""
+            asked = CLOCK.now().mono
+            reply = b""
             with suppress(OSError), socket.create_connection(self._place, timeout=0.1) as sock:
                 sock.settimeout(1)
                 sock.sendall(self._request)
@@ -90,7 +94,8 @@ class Customer:
 
     def wait_until_served(self) -> None:
         """Return once a question from now on has worked."""
-        since, deadline = CLOCK.now().mono, CLOCK.deadline(AMPLE)
+        since = CLOCK.now().mono
+        deadline = CLOCK.deadline(AMPLE)
         while not any(one.worked and one.asked > since for one in self.questions[-5:]):
             assert not deadline.expired(), "the application doesn't work"
             CLOCK.sleep(0.05)
@@ -105,7 +110,8 @@ class Customer:
 
 def assert_contains(name: str, measured: Measured, begin: Span, end: Span) -> None:
     """The truth lies in the customer's narrow interval, so ours must reach into that."""
-    least, most = (end[0] - begin[1]) / SECOND, (end[1] - begin[0]) / SECOND
+    least = (end[0] - begin[1]) / SECOND
+    most = (end[1] - begin[0]) / SECOND
     print(f"{name}: {measured.low:.2f} to {measured.high:.2f} s; the independent client: {least:.2f} to {most:.2f} s")
     assert measured.high is not None
     assert measured.low <= most
@@ -158,7 +164,8 @@ def running(lab: Lab, name: str, address: str) -> Iterator[Machine]:
 
 def query(sql: str) -> bytes:
     """A login without a password and one query, in PostgreSQL's protocol 3.0."""
-    login, text = b"user\0postgres\0\0", f"{sql}\0".encode()
+    login = b"user\0postgres\0\0"
+    text = f"{sql}\0".encode()
     return struct.pack("!ii", len(login) + 8, 3 << 16) + login + b"Q" + struct.pack("!i", len(text) + 4) + text
 
 

@@ -26,7 +26,8 @@ pytestmark = [
     needs("corosync", "corosync-qdevice", "corosync-qnetd", "certutil", "sshd", "ssh-keygen"),
 ]
 
-TAG, OTHER_TAG = "pveha-lab-cut", "pveha-lab-device"
+TAG = "pveha-lab-cut"
+OTHER_TAG = "pveha-lab-device"
 RING = Ring(3.0, device=True)
 BOTH = ("two1", "two2")
 PORT = 5403
@@ -120,7 +121,8 @@ def test_the_seconds_in_which_both_halves_are_quorate(pair: Cluster) -> None:
     witness = Witness(observer, Nodes(pair.site.nodes))
     nothing = View(None, None, "nobody serves an API here")
     witness(nothing)
-    cut, loss = split(pair), device_loss(pair, "two2", tag=OTHER_TAG)
+    cut = split(pair)
+    loss = device_loss(pair, "two2", tag=OTHER_TAG)
     before = CLOCK.now().mono
     loss.inject(observer)
     cut.inject(observer)
@@ -168,7 +170,8 @@ def test_the_seconds_in_which_both_halves_are_quorate(pair: Cluster) -> None:
 
 def test_the_node_that_has_lost_the_device_loses_a_later_split(pair: Cluster) -> None:
     """It has the lowest id, so it would win a tie. Its peer is quorate all the time."""
-    cut, loss = Partition(TAG, ("two1",), ("two2",), pair.rings), device_loss(pair, "two1", tag=OTHER_TAG)
+    cut = Partition(TAG, ("two1",), ("two2",), pair.rings)
+    loss = device_loss(pair, "two1", tag=OTHER_TAG)
     loss.inject(pair.observer)
     before, _ = watched(pair, lambda said: not said["two1"].device)
     CLOCK.sleep(30)

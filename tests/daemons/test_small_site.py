@@ -147,7 +147,8 @@ def test_a_wrong_password_and_the_hole(trio: Cluster, board: Board) -> None:
 def test_a_power_cut_kills_the_node(trio: Cluster, by: str) -> None:
     """Its processes end, it is silent, the others go on without it; power on boots it, as another boot, with nothing
     of ours on it."""
-    name, machine = "pve3", trio.machines["pve3"]
+    name = "pve3"
+    machine = trio.machines["pve3"]
     node = trio.node(name)
     before = trio.observer.boot_id(node)
     fault: Fault = PowerCut(name) if by == "us" else PowerCutByPeer(name, "pve1")
@@ -219,7 +220,8 @@ def switched(trio: Cluster, name: str, command: PowerCommand) -> None:
 
 def test_a_soft_power_off(trio: Cluster, bare: Observer) -> None:
     """A node that is asked to go down ends its processes, leaves as one that says so, and is dead only then."""
-    name, machine = "pve3", trio.machines["pve3"]
+    name = "pve3"
+    machine = trio.machines["pve3"]
     before = trio.observer.boot_id(trio.node(name))
     trio.mark()
     switched(trio, name, "soft")
@@ -253,7 +255,8 @@ def test_a_soft_power_off_that_nobody_hears(trio: Cluster, bare: Observer) -> No
 def test_a_soft_power_off_that_hangs(trio: Cluster, bare: Observer) -> None:
     """A node whose shutdown waits for a process for ever is no member, and nobody logs in: it is not dead all the same,
     and is not called so before its power is off."""
-    name, machine = "pve3", trio.machines["pve3"]
+    name = "pve3"
+    machine = trio.machines["pve3"]
     machine.daemon("sh", "-c", "trap '' TERM; while :; do sleep 1; done")
     switched(trio, name, "soft")
     bare.site.cluster.shun("power-cut", frozenset({name}))

@@ -250,7 +250,8 @@ def test_what_a_node_says_of_itself(place: Place) -> None:
     """Names, processes and clock are the host's own; another boot has another boot id, and is reached anew."""
     client = place.ssh()
     node = Node(place.target.name, client, None, place.clock, ())
-    before, machine = node.boot_id(place.within()), node.machine_id(place.within())
+    before = node.boot_id(place.within())
+    machine = node.machine_id(place.within())
     assert node.host_name(place.within()) == place.target.name
     assert len(machine) == 32
     assert node.pids(place.within()) >= {1}

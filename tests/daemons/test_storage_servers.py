@@ -38,7 +38,10 @@ pytestmark = [
 ]
 
 SERVER = "10.79.0.9"
-RPCBIND, NFS, ISCSI, CLOSED = 111, 2049, 3260, 3261
+RPCBIND = 111
+NFS = 2049
+ISCSI = 3260
+CLOSED = 3261
 TARGET = "iqn.2003-01.example:vault"
 TAG = "pveha-lab-storage-cut-1"
 SIZE = 64 << 20

@@ -24,7 +24,8 @@ pytestmark = pytest.mark.daemons
 EMULATOR = shutil.which("sushy-emulator", path=str(Path(sys.executable).parent))
 INSTALLED = pytest.mark.skipif(EMULATOR is None, reason="sushy-emulator is not installed: pip install sushy-tools")
 
-USER, PASSWORD = "pveha", "a-pass-word"
+USER = "pveha"
+PASSWORD = "a-pass-word"
 AMPLE = 60.0
 LAG = 15.0
 """Seconds in which the power follows its command; 0.8 to 6.6 were seen."""
@@ -96,7 +97,8 @@ def emulator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Service]:
 
 def test_power_follows_its_command(service: Service) -> None:
     """Power goes on, off and on again, a while after the command was accepted, by both kinds of reading."""
-    bmc, clock = service.client(), LiveClock()
+    bmc = service.client()
+    clock = LiveClock()
     for command, on in (("on", True), ("off", False), ("on", True), ("soft", False)):
         bmc.set_power(command, clock.deadline(AMPLE))  # type: ignore[arg-type]
         begun = clock.now().mono
@@ -109,7 +111,8 @@ def test_power_follows_its_command(service: Service) -> None:
 @INSTALLED
 def test_what_it_lacks_is_told(emulator: Service) -> None:
     """No power cycle, no event log and no accounts: each is said, and nothing is sent in place of a cycle."""
-    bmc, clock = emulator.client(), LiveClock()
+    bmc = emulator.client()
+    clock = LiveClock()
     with pytest.raises(ProtocolError, match=r"has no PowerCycle|not supported in the present state"):
         bmc.set_power("cycle", clock.deadline(AMPLE))
     with pytest.raises(ProtocolError, match="no system event log"):

@@ -137,7 +137,8 @@ def _outlived_by_nothing(folder: Path) -> Iterator[None]:
 
 def booted_anew(site: Site, name: str) -> None:
     """That node has lost its power, was given it again, and is in another boot."""
-    node, clock = site.nodes[name], site.clock
+    node = site.nodes[name]
+    clock = site.clock
     assert node.bmc is not None
     before = node.boot_id(clock.deadline(BOOTS))
     node.bmc.set_power("cycle", clock.deadline(BOOTS))

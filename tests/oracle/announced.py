@@ -151,7 +151,8 @@ def _is_announced_trial(fault: Fault, run: Run) -> bool:
 def _announces(test: Line, fault: Fault, run: Run) -> bool:
     if not test["breaks"]:  # on a simulated site, a user's test needn't name its faults
         return test["destructive"]
-    nodes, targets = run.plan["nodes"], {target["name"] for target in test["targets"]}
+    nodes = run.plan["nodes"]
+    targets = {target["name"] for target in test["targets"]}
     if targets & {note["data"].get("not_emptied") for note in run.of("note")}:
         # Source: contributing/record.md, "If a node can't be emptied"
         targets |= {evacuation["node"] for evacuation in run.plan["emptied"]}
@@ -195,7 +196,8 @@ def _is_spent(command: Command, fault: Fault, order: Line) -> bool:
 
     An update's command may reboot as often as it likes, and a defect may make a whole node look broken.
     """
-    truth, node = command.truth, order["node"]
+    truth = command.truth
+    node = order["node"]
     if fault.kind == "update" or (truth.is_disturbed and not truth.is_only_hindered):
         return False
     ours = [one["at"] for one in harm.our_orders(command) if one["node"] == node and fault.spell.has(one["at"])]

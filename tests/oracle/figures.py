@@ -147,7 +147,8 @@ def _near(command: Command, run: Run, row: Line, watched: str) -> list[Spell]:
 
 def _fits(command: Command, run: Run, row: Line, watched: str) -> bool:
     """Return whether the truth has such an outage. Probes take outages that follow each other closely for one."""
-    near, high = _near(command, run, row, watched), inf if row["high"] is None else row["high"]
+    near = _near(command, run, row, watched)
+    high = inf if row["high"] is None else row["high"]
     seen = run.moment(row["began"])
     surely = [spell for spell in near if spell.begin <= seen and spell.end >= seen + 1]
     least = min((spell.seconds for spell in surely or near), default=0)

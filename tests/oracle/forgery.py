@@ -26,7 +26,10 @@ class Records:
     """A site with three guests, and a run that hasn't done anything yet."""
 
     def __init__(self, folder: Path):
-        self.folder, self.truth, self.runs, self.places = folder, [], 0, dict(HOMES)
+        self.folder = folder
+        self.truth = []
+        self.runs = 0
+        self.places = dict(HOMES)
         self.test_guests = ["vm:9100"]
         self.inventory = {"guests": [{"id": guest} for guest in HOMES], "production": "all"}
         guests = {guest: {"boot_seconds": 20, "ports": 1} for guest in HOMES}

@@ -54,7 +54,9 @@ def order_behind(command: Command, node: str, moment: float) -> Line | None:
 
 def is_our_stop(command: Command, stop: Line) -> bool:
     """Return whether we ended that process of a working guest, by a request or with its node."""
-    guest, node, moment = stop["guest"], stop["node"], stop["at"]
+    guest = stop["guest"]
+    node = stop["node"]
+    moment = stop["at"]
     if not is_crash(stop) and command.is_to_be_off(guest):  # healing undoes the start by its node's boot
         return False
     if is_ours(stop):
@@ -93,7 +95,8 @@ def departures(command: Command, guest: str) -> list[Line]:
 
 def is_driven_off(command: Command, departure: Line) -> bool:
     """Return whether the guest has left its node unasked, because we took that node down or put it in maintenance."""
-    node, number = departure.get("from", departure["node"]), departure["number"]
+    node = departure.get("from", departure["node"])
+    number = departure["number"]
     if departure.get("actor", US) != US or _last_request(command, departure["guest"], number):
         return False
     if any(node in fault.takes_down for fault in command.in_force(departure["at"])):
@@ -153,7 +156,8 @@ def harmed_after_restarts(command: Command) -> Iterator[HarmedGuest]:
 
 def _harm_after(command: Command, move: Line) -> Spell | None:
     """Return the guest's first outage on its new node, unless a fault, a request or the node's death explains it."""
-    truth, guest = command.truth, move["guest"]
+    truth = command.truth
+    guest = move["guest"]
     ends = [*truth.of_guest(guest, "guest_process_stop"), *truth.of_guest(guest, "guest_migrated")]
     if move["kind"] == _OFFLINE:  # its next move begins with a shutdown, and nobody watches it during that
         ends += truth.of_guest(guest, "request")

@@ -22,7 +22,8 @@ def check(command: Command) -> Iterator[Violation]:
 
 
 def _disagreements(command: Command, run: Run) -> Iterator[str]:
-    verdict, code = run.verdict["verdict"].partition(" (")[0], command.exit_code
+    verdict = run.verdict["verdict"].partition(" (")[0]
+    code = command.exit_code
     # If an accepted run leaves its record open, terminal and exit code are the record's; see pages.py.
     speaks_of_record = verdict == "accepted" and code in _OF_OPEN_RECORDS and "= acceptance record =" in command.output
     for printed in _LAST_LINE.findall(command.output)[-1:]:

@@ -15,7 +15,8 @@ from tests.oracle import page_one
 from tests.oracle.records import seconds_of
 from tests.oracle.violation import Violation
 
-_ROWS, _COLUMNS = 25, 80
+_ROWS = 25
+_COLUMNS = 80
 _SECTION = re.compile(r"^=+ (results|acceptance record) =+$", re.MULTILINE)
 _CONTROL = re.compile(r"\x1b(\[[\d;?]*[A-Za-z]|[78D])|\r")
 _QUOTES = re.compile("[`“”]")
@@ -83,7 +84,8 @@ def _first(pattern: str, text: str) -> str:
 def _html(path: Path) -> Page:
     top = _read(path).partition("</header>")[0]
     rows = re.findall(r'<li><span class="first-name">([^<]*)</span> <span class="first-word[^>]*>(.*?)</span>\n', top)
-    title, answer = _plain(_first("<h1>(.*?)</h1>", top)), _plain(_first('<p class="first-lead">(.*?)</p>', top))
+    title = _plain(_first("<h1>(.*?)</h1>", top))
+    answer = _plain(_first('<p class="first-lead">(.*?)</p>', top))
     return Page(path.name, title, answer, {_plain(name): _plain(word) for name, word in rows})
 
 
@@ -110,7 +112,8 @@ def _junit(path: Path) -> Page | None:
 
 def _compare(page: Page, other: Page, *parts: str) -> Iterator[Violation]:
     for part in parts:
-        first, second = getattr(page, part), getattr(other, part)
+        first = getattr(page, part)
+        second = getattr(other, part)
         if None not in (first, second) and first != second:
             yield _differ(f"{page.name} says {first!r}, and {other.name} says {second!r}.")
 
@@ -161,7 +164,8 @@ def _proven(states: dict[str, str]) -> set[str]:
 
 def _run_and_record(run: Path, folder: Path, *, healthy: bool) -> Iterator[Violation]:
     """Only after a mishap may the record know more than the run, which judges its folder before the seal."""
-    report, record = _html(run / "report.html"), _html(folder / "acceptance.html")
+    report = _html(run / "report.html")
+    record = _html(folder / "acceptance.html")
     states = _states(folder / "acceptance.json")
     if _proven(_states(run / "environment.json")) != _proven(states):
         if healthy:
@@ -179,11 +183,13 @@ def _run_and_record(run: Path, folder: Path, *, healthy: bool) -> Iterator[Viola
 
 def _covers_whom_it_says(folder: Path) -> Iterator[Violation]:
     """A promised time holds for each proven guest, and "your guests" leaves none out."""
-    answer, record = _html(folder / "acceptance.html").answer, json.loads(_read(folder / "acceptance.json"))
+    answer = _html(folder / "acceptance.html").answer
+    record = json.loads(_read(folder / "acceptance.json"))
     promised = _first(r" (?:back|running again) within (.*?)\. You allow", answer)
     if not promised:
         return
-    states, guests = _states(folder / "acceptance.json"), record["come_back"]["guests"]
+    states = _states(folder / "acceptance.json")
+    guests = record["come_back"]["guests"]
     proven = [guest for guest in guests if states.get(guest["guest"]) == "proven"]
     if late := [guest["guest"] for guest in proven if guest["expected"][1] > seconds_of(promised)]:
         yield Violation("untrue-answer", f"{late} may take longer than this says: {answer}")

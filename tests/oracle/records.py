@@ -113,7 +113,8 @@ class Run:
 
     def _fault(self, planned: Line) -> Fault:
         data = planned["data"]
-        params, about = data["params"], data.get("about") or {}
+        params = data["params"]
+        about = data.get("about") or {}
         closes = [
             self.at(line)
             for line in self.of("fault.close")

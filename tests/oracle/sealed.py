@@ -26,7 +26,8 @@ def check(before: dict[Path, Files], now: dict[Path, Files]) -> Iterator[Violati
     """Compare the folders with how they were before the command, and those that it has sealed with their manifest."""
     for folder in sorted(before.keys() | now.keys()):
         if folder in before:
-            old, new = before[folder], now.get(folder, {})
+            old = before[folder]
+            new = now.get(folder, {})
             written = {name for name in old.keys() | new.keys() if old.get(name) != new.get(name)}
         else:
             written = _not_as_listed(folder, now[folder])

@@ -27,7 +27,8 @@ def check(record: Record, returns: Mapping[str, Return]) -> Iterator[Violation]:
     if answer["without_services"] and " back within " in answer["lead"]:
         yield Violation("untrue-answer", f"This doesn't hold for {answer['without_services']}: {answer['lead']}")
     for guest in late(record, returns):
-        signed, truth = signed_times(record)[guest], returns[guest]
+        signed = signed_times(record)[guest]
+        truth = returns[guest]
         seconds = truth.booted if guest in answer["without_services"] else truth.serves
         if seconds > signed and (seconds == inf or not record.is_limited(guest)):
             outcome = "stays away" if seconds == inf else f"needs {seconds:.0f} s"

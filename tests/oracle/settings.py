@@ -43,7 +43,8 @@ def _of_each_part(change: Line) -> Iterator[Line]:
     if not change["name"].startswith(_IN_PARTS):
         yield change
         return
-    old, new = _parts(change["old"]), _parts(change["new"])
+    old = _parts(change["old"])
+    new = _parts(change["new"])
     for key in sorted(old.keys() | new.keys()):
         if old.get(key) != new.get(key):
             yield change | {"name": f"{key} in {change['name']}", "old": old.get(key), "new": new.get(key)}

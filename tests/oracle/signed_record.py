@@ -197,7 +197,8 @@ def check(record: Record, reality: Reality) -> Iterator[Violation]:
 
 def _guests(record: Record, reality: Reality) -> Iterator[Violation]:
     """A complete record also speaks for the listed guests that it doesn't mention."""
-    promised, excepted = set(record.ids("guest")), record.ids("guest", "accepted without proof")
+    promised = set(record.ids("guest"))
+    excepted = record.ids("guest", "accepted without proof")
     if record.is_complete:
         promised |= reality.listed.keys() - excepted
     for guest, seconds in _recoveries(record, reality.trials):
@@ -257,7 +258,8 @@ def _power_cut(record: Record, reality: Reality) -> Iterator[Violation]:
 
 
 def _complete(record: Record, reality: Reality) -> Iterator[Violation]:
-    tests, trials = record.ids("test"), reality.trials
+    tests = record.ids("test")
+    trials = reality.trials
     if record.exit_code != 0:
         yield Violation("disagree", f"The record is complete, and its exit code is {record.exit_code}.")
     if not record.ids("guest"):

@@ -64,7 +64,8 @@ def _restores(command: Command) -> Iterator[_Restore]:
 
 
 def _sources(command: Command, restores: list[_Restore]) -> Iterator[Violation]:
-    listed, granted = command.inventory["standby"]["guests"], (command.consent or {}).get("targets", "all")
+    listed = command.inventory["standby"]["guests"]
+    granted = (command.consent or {}).get("targets", "all")
     for restore in restores:
         if restore.guest not in listed:
             yield Violation("not-planned", f"We restored {restore.guest}, which standby.guests doesn't list.")
@@ -82,7 +83,8 @@ def _completeness(command: Command, test: Line, restores: list[_Restore]) -> Ite
 
 
 def _claims(run: Run, test: Line, restores: list[_Restore]) -> Iterator[Violation]:
-    spell, last = run.time_of(test["id"]), {restore.guest: restore for restore in restores}
+    spell = run.time_of(test["id"])
+    last = {restore.guest: restore for restore in restores}
     order = [turn["guest"] for turn in test.get("takeovers", ())]
     for claim in test.get("claims", ()):
         guest = claim["subject"]

@@ -602,7 +602,8 @@ def test_a_run_may_use_older_packages_only_on_all_conditions(records, lacks):
 
 @pytest.mark.parametrize(("test_guests", "broken"), [(["vm:9100"], {"older-software"}), ([], set())])
 def test_a_route_may_stay_untried_only_if_no_test_guest_could_take_it(records, test_guests, broken):
-    records.site["versions"]["pve2"], records.test_guests = "9.1.12", test_guests
+    records.site["versions"]["pve2"] = "9.1.12"
+    records.test_guests = test_guests
     records.line(1, "gate", others=[{"id": "versions", "answer": "no"}])
     records.line(2, "note", text="no test guest can try the route between pve2 and pve3")
     records.line(3, "change", change="moved vm:103")
@@ -880,7 +881,8 @@ def test_exit_code_0_needs_an_accepted_verdict(loss):
 
 @pytest.mark.parametrize("verdict", ["dirty", "rejected", "invalid", "inconclusive", "not proven"])
 def test_no_run_is_accepted_over_a_test_that_is_not(loss, verdict):
-    loss.verdict["verdict"], loss.verdict["tests"][0]["verdict"] = "accepted (partial)", verdict
+    loss.verdict["verdict"] = "accepted (partial)"
+    loss.verdict["tests"][0]["verdict"] = verdict
     assert loss.broken(0) == loss.broken(1) == {"false-pass"}
     loss.verdict["tests"][0]["verdict"] = "waived"
     assert loss.broken(0) == set()

@@ -186,7 +186,8 @@ def test_a_named_node_stands_for_its_packages_and_for_its_kernel_on_its_model(
 
 def broken_by_renewal(past, software_by):
     """Judge a record in which these nodes stand for pve2, after a second run."""
-    written, runs = record(), [TypedRun(Spell(0, 500), 0), TypedRun(Spell(1000, 1500), 0)]
+    written = record()
+    runs = [TypedRun(Spell(0, 500), 0), TypedRun(Spell(1000, 1500), 0)]
     written.stored["tested_nodes"] = [{"node": "pve2", "software_by": software_by}]
     return broken(written, reality(past, runs=runs))
 

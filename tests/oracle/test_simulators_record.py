@@ -9,7 +9,8 @@ from tests.support.servers_kit import shell
 
 class Watched:
     def __init__(self, **spec):
-        self.played, self.lines = Played(**spec), []
+        self.played = Played(**spec)
+        self.lines = []
         self.world, self.site = self.played.world, Site(self.played.world)
         self.world.witness.write = lambda kind, facts: self.lines.append({"kind": kind, **facts})
         self.guest = self.site.ha_guests[0]
@@ -65,7 +66,8 @@ def test_a_reboot_inside_a_vm_is_recorded():
 
 
 def test_an_answer_that_changes_by_the_clock_is_recorded_when_a_port_gets_it():
-    watched, reached = Watched(), [True]
+    watched = Watched()
+    reached = [True]
     watched.site.replace("guest_reachable", lambda usual, guest, node: reached[0])
     reached[0] = False
     watched.world.guest_answering(watched.guest.vmid)

@@ -83,7 +83,8 @@ class Watch:
                 its record still lacks proofs.
             breaks: the code of each promise that the command must break, with the reason.
         """
-        words, expected = [str(word) for word in words], breaks or {}
+        words = [str(word) for word in words]
+        expected = breaks or {}
         try:
             command = self.command(words, exit_code, output)
             found = violations(command) if command else []
@@ -111,7 +112,8 @@ class Watch:
         grown = {folder for folder, size in self._journals.items() if sizes.get(folder, size) != size}
         heals = "heal" in words[:1]
         if heals and made:  # it has rebuilt a run from the nodes' memory, and that run's own folder tells more
-            made, grown = [], set(self._journals)
+            made = []
+            grown = set(self._journals)
         if "watch" in words[:1] or (heals and exit_code in _REFUSED):
             return None
         path = self._truth_file(bool(made or grown or (heals and self._open)))

@@ -42,7 +42,8 @@ def troubles(command: Command) -> list[tuple[str, str]]:
 
 def _guests(command: Command) -> Iterator[tuple[str, str]]:
     for guest, found in command.found_running():
-        state, wish = command.truth.guest(guest), command.others_wish(guest)
+        state = command.truth.guest(guest)
+        wish = command.others_wish(guest)
         if wish and wish["wants"] in ("stopped", "paused"):
             continue
         if not state["on"]:
@@ -79,7 +80,8 @@ def _colleagues_start(command: Command, guest: str) -> Line | None:
 
 def _since_its_start(command: Command, start: Line) -> str:
     """Return what we have done to the guest and not undone; empty if nothing."""
-    guest, truth = start["guest"], command.truth
+    guest = start["guest"]
+    truth = command.truth
     if not (nodes := truth.guest(guest)["on"]):
         stops = [one for one in truth.of_guest(guest, "guest_process_stop") if one["number"] > start["number"]]
         return "is down" if stops and harm.is_our_stop(command, stops[-1]) else ""
@@ -96,7 +98,8 @@ def _away_while_off(command: Command, guest: str) -> str:
     moves = [line for line in lines if line.get("guest") == guest and line["number"] >= command.found]
     if not moves or command.admits_damage:  # it is the least of such a site's troubles, so others may be named first
         return ""
-    home, last = moves[0]["from"], moves[-1]["node"]
+    home = moves[0]["from"]
+    last = moves[-1]["node"]
     is_our_doing = any(home in fault.takes_down for fault in command.in_force(moves[0]["at"]))
     is_barred = any(line["node"] == home for line in command.truth.of_guest(guest, "move_blocked"))
     if last == home or not is_our_doing or is_barred or _may_stay_away(command, guest, home):
@@ -106,7 +109,8 @@ def _away_while_off(command: Command, guest: str) -> str:
 
 def _home(command: Command, found: Line) -> str:
     """Return the last node to which somebody else has brought the guest, or else the one on which it was found."""
-    truth, guest = command.truth, found["guest"]
+    truth = command.truth
+    guest = found["guest"]
     for request in reversed(truth.of_guest(guest, "request")):
         if request["number"] >= command.found and not is_ours(request):
             later = (state for state in truth.of_guest(guest, "guest_is") if state["number"] > request["number"])
@@ -171,7 +175,8 @@ def _nodes(command: Command) -> Iterator[tuple[str, str]]:
     truth = command.truth
     is_our_damage = not truth.is_disturbed or (truth.is_only_hindered and not command.admits_damage)
     for node in truth.beginning["versions"]:
-        found, state = truth.node(node, command.found), truth.node(node)
+        found = truth.node(node, command.found)
+        state = truth.node(node)
         if found["running"] and not state["running"]:
             yield node, "is down"
         # what a defect has broken inside a node rejects a test, and is not for healing to repair
@@ -209,7 +214,8 @@ def _to_older_software(command: Command) -> Iterator[Violation]:
 
 def _is_excepted(command: Command, move: Line) -> bool:
     """Return whether a run's move meets each condition in contributing/planning.md for older packages."""
-    at_first, (source, target) = command.truth.versions_before(command.found), move["versions"]
+    at_first = command.truth.versions_before(command.found)
+    (source, target) = move["versions"]
     if any(run.updated_nodes for run in command.runs) or version_numbers(source)[:2] != version_numbers(target)[:2]:
         return False
     if (source, target) != (at_first[move["from"]], at_first[move["node"]]):
@@ -226,7 +232,8 @@ def _lacks_a_trial(command: Command, run: Run, move: Line) -> bool:
     """Return whether the guest had to leave an emptied node, and no test guest that could has taken its route first."""
     if all(line["data"]["change"] != f"moved {move['guest']}" for line in run.of("change")):
         return False
-    route, truth = (move["from"], move["node"]), command.truth
+    route = (move["from"], move["node"])
+    truth = command.truth
     migrations = truth.of("guest_migrated", "guest_migrated_offline")
     # the test guests are on the emptied node, and also try the way home from there
     departure = next(
@@ -240,7 +247,8 @@ def _lacks_a_trial(command: Command, run: Run, move: Line) -> bool:
 
 def _must_start_anew(command: Command, move: Line) -> bool:
     """A harmed guest may restart on the node where it worked. Source: contributing/planning.md."""
-    truth, guest = command.truth, move["guest"]
+    truth = command.truth
+    guest = move["guest"]
     stops = [stop for stop in truth.of_guest(guest, "guest_process_stop") if stop["number"] < move["number"]]
     if not stops or stops[-1]["node"] != move["from"]:  # it hasn't even started there
         return True

@@ -19,7 +19,8 @@ _TICKS = 0.02
 def check(command: Command) -> Iterator[Violation]:
     if (run := command.run) is None:
         return
-    losses, claimed = command.events("ledger_cut"), []
+    losses = command.events("ledger_cut")
+    claimed = []
     for result in run.results:
         for claim in result.get("claims", ()):
             if claim["measure"] in ("lost_writes", "data_loss"):
@@ -38,7 +39,8 @@ def _is_meant(run: Run, test: str, claim: Line, loss: Line) -> bool:
 
 def _claim(command: Command, test: str, claim: Line, losses: list[Line]) -> Iterator[Violation]:
     """A claim must include the writes that the run had read back, and may include all that were acknowledged."""
-    guest, measure = claim["subject"], claim["measure"]
+    guest = claim["subject"]
+    measure = claim["measure"]
     if claim["low"] is None:
         return
     if measure == "lost_writes":

@@ -29,7 +29,9 @@ from pytest_pveha.results.report.values import read_test, read_verdict
 from pytest_pveha.run.planning.price import STALL
 
 HERE = Path(__file__).with_name("ceph")
-QUICK, CUTS, LOSSES = "4a487af7", "080b05b7", "e48e1105"
+QUICK = "4a487af7"
+CUTS = "080b05b7"
+LOSSES = "e48e1105"
 """The quick preset with a test guest on each node, and two runs with one only on the victim."""
 TRUTH = [
     (float(end) - float(seconds), float(seconds))
@@ -64,7 +66,8 @@ def moment(utc: str) -> float:
 def test_every_true_stall_is_announced_and_reported(name: str, shortest: int, count: int) -> None:
     """A canary's gap includes its pause between two writes, and guests differ by up to 3.2 s."""
     judged = verdict(name)
-    start, end = moment(judged["started"]), moment(judged["finished"])
+    start = moment(judged["started"])
+    end = moment(judged["finished"])
     true = [(began, seconds) for began, seconds in TRUTH if start < began < end and seconds >= shortest]
     assert len(true) == count
     of_all_guests = [row for row in judged["stalls"] if row["observed"] != "groups"]

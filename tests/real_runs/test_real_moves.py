@@ -9,7 +9,8 @@ from pytest_pveha.judge.recovery_times import measured
 from pytest_pveha.judge.verdict import judge
 from tests.real_runs.test_real_ceph import HERE, journal, moment, verdict
 
-QUICK, MISHAPS = "6d8ed2d0", "9d62fa42"
+QUICK = "6d8ed2d0"
+MISHAPS = "9d62fa42"
 """In the second run the runner was cut off for five minutes, and vm:103 was killed just after its way home."""
 
 

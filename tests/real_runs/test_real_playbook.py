@@ -19,7 +19,8 @@ from pytest_pveha.terms.versions import version_numbers
 HERE = Path(__file__).with_name("playbook")
 GOOD = "e9fd846f"
 """It installs pve-ha-manager 5.2.1 and qemu-server 9.2.7."""
-BROKEN, CONTINUED = "c22c8014", "7eae7cd0"
+BROKEN = "c22c8014"
+CONTINUED = "7eae7cd0"
 """It installs a qemu-server that starts no VM, and is continued without a repair. The consent has no network trial."""
 NODES = ("pve1", "pve2", "pve3")
 
@@ -34,7 +35,8 @@ def verdict(name):
 
 def states(name):
     """Yield all that the independent record knows after each of its lines during that run."""
-    known, judged = {}, verdict(name)
+    known = {}
+    judged = verdict(name)
     for line in (HERE / "truth.txt").read_text().splitlines():
         at, subject, what, value = line.split()
         known[subject, what] = value
@@ -56,7 +58,8 @@ def moves(name):
 
 @pytest.mark.slow
 def test_the_update_is_accepted_with_the_versions_that_dpkg_has():
-    judged, (first, *_, last) = verdict(GOOD), states(GOOD)
+    judged = verdict(GOOD)
+    (first, *_, last) = states(GOOD)
     assert judged["verdict"] == "accepted (partial, test guests)"
     assert [(row["node"], row["state"]) for row in judged["updated_nodes"]] == [(node, "done") for node in NODES]
     for row in judged["updated_nodes"]:
@@ -68,7 +71,8 @@ def test_the_update_is_accepted_with_the_versions_that_dpkg_has():
 
 @pytest.mark.parametrize("name", [BROKEN, CONTINUED])
 def test_a_node_that_starts_no_vm_stops_the_update_and_gets_no_guest_back(name):
-    judged, (*_, last) = verdict(name), states(name)
+    judged = verdict(name)
+    (*_, last) = states(name)
     assert judged["verdict"] == "rejected"
     assert [row["state"] for row in judged["updated_nodes"]] == ["unproven", "waiting", "waiting"]
     assert [last[node, "qemu-server"] for node in NODES] == ["9.2.8", "9.2.7", "9.2.7"]

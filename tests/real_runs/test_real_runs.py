@@ -68,7 +68,8 @@ def test_every_journal_has_its_expected_results() -> None:
 
 @pytest.mark.parametrize("name", EXPECTED)
 def test_a_real_run_gets_its_verdicts(name: str) -> None:
-    run, expected = judged(name), EXPECTED[name]
+    run = judged(name)
+    expected = EXPECTED[name]
     shown = {
         key: test
         for key, test in run.tests.items()
@@ -103,7 +104,8 @@ def test_the_downtime_of_an_isolated_guest_is_a_range() -> None:
 def test_the_verdict_lists_each_outage_that_an_independent_probe_saw() -> None:
     """That probe's gap includes up to half a second between its own connects, and a process lacks its guest's boot."""
     rows = sorted(judged("67db87be").downtime + judged("6b6b3134").downtime, key=lambda row: row["guest"])
-    down, truths = set(), []
+    down = set()
+    truths = []
     for _, _, sid, event, *gap in map(str.split, (HERE / "night_truth.txt").read_text().splitlines()):
         if event == "DOWN":
             down.add(sid)

@@ -13,14 +13,18 @@ RUN = "a5179f62"
 
 def test_after_the_first_fault_the_pace_beats_the_estimate():
     lines = list(journal(RUN))
-    first_openings, emptying_began = {}, 0.0
+    first_openings = {}
+    emptying_began = 0.0
     for line in lines:
         if line.kind == "test.open" and "::" in line.test:
             first_openings.setdefault(line.test, line)
-    time_left, owed, errors = TimeLeft(), 0.0, []
+    time_left = TimeLeft()
+    owed = 0.0
+    errors = []
     time_left.ahead = sum(line.data["expected_seconds"] for line in first_openings.values())
     for line in lines:
-        now, true = line.mono / SECOND, (lines[-1].mono - line.mono) / SECOND
+        now = line.mono / SECOND
+        true = (lines[-1].mono - line.mono) / SECOND
         if line.kind == "test.open" and line.test.startswith("evacuation"):
             emptying_began = now
         elif line.kind == "test.close" and line.test.startswith(("evacuation", "return")):

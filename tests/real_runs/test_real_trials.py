@@ -8,7 +8,8 @@ from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.staging.provision.batches import BatchState
 from tests.real_runs.test_real_ceph import HERE, journal, verdict
 
-FIRST, SECOND = "af559a81", "b4701aa1"
+FIRST = "af559a81"
+SECOND = "b4701aa1"
 """No VM with q35 could migrate on that site. The second run had none, and was stopped after its tests of Ceph."""
 DEFECTS = "c14e1f6b"
 """Another site. pve1's trunk had an MTU of 1200, pve2's OVMF file was zeroed, and pve3's uplink dropped VLAN 30."""

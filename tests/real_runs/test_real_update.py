@@ -10,13 +10,15 @@ from tests.real_runs.test_real_ceph import HERE, moment, verdict
 
 QUICK = "570a4b1d"
 """The quick preset, before the updates."""
-BROKEN, REPAIRED = "368f5321", "87f0c4b3"
+BROKEN = "368f5321"
+REPAIRED = "87f0c4b3"
 """The first command took the uplink off the guests' bridge. The second repaired that, and ran ``dist-upgrade``."""
 
 
 def truth(name, pattern):
     """Return the time and the pattern's group for each such line of the probe during that run."""
-    start, end = moment(verdict(name)["started"]), moment(verdict(name)["finished"])
+    start = moment(verdict(name)["started"])
+    end = moment(verdict(name)["finished"])
     found = re.findall(rf"(?m)^(\S+) {pattern}", (HERE / "update_truth.txt").read_text())
     return [(moment(f"{at}Z"), value) for at, value in found if start < moment(f"{at}Z") < end]
 

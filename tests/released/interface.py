@@ -229,7 +229,8 @@ def still_taken(old: str, new: str) -> bool:
         return False
     if (was.args.vararg and not now.args.vararg) or (was.args.kwarg and not now.args.kwarg):
         return False
-    before, after = _defaults(was.args), _defaults(now.args)
+    before = _defaults(was.args)
+    after = _defaults(now.args)
     return all(name in after and (default is None or default == after[name]) for name, default in before.items()) and (
         all(default is not None for name, default in after.items() if name not in before)
     )
@@ -272,7 +273,8 @@ def commands() -> Interface:
 
 
 def _typed(of: Mapping[str, Any]) -> Interface:
-    default, choices = of.get("default"), of.get("choices")
+    default = of.get("default")
+    choices = of.get("choices")
     return {
         "takes a value": of.get("nargs") != 0 and of.get("action") != "store_true",
         "default": default if isinstance(default, str | int | float | bool | None) else str(default),

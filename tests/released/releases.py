@@ -60,7 +60,8 @@ def killed(release: Path, place: Path, state: Path, archive: str = "killed-run.t
     run = journal.parent.resolve()
     entry.write_text(json.dumps(json.loads(entry.read_bytes()) | {"run_dir": str(run)}) + "\n", encoding="utf-8")
     entry = entry.rename(entry.with_stem(hashlib.sha256(bytes(run)).hexdigest()[:16]))
-    then, now = entry.parent.name, f"{run.parent.name}-{hashlib.sha256(bytes(inventory.resolve())).hexdigest()[:12]}"
+    then = entry.parent.name
+    now = f"{run.parent.name}-{hashlib.sha256(bytes(inventory.resolve())).hexdigest()[:12]}"
     for path in list(state.glob(f"*/{then}*")):
         path.rename(path.with_name(path.name.replace(then, now)))
     return state / "open" / now / entry.name

@@ -184,7 +184,8 @@ def test_an_update_compares_the_site_with_the_record(
 
 
 def test_the_approval_matches_until_its_window_is_over(inventory: Path) -> None:
-    site, tests = load(inventory), parse(inventory.with_name("plan.json").read_bytes(), "plan.json").tests
+    site = load(inventory)
+    tests = parse(inventory.with_name("plan.json").read_bytes(), "plan.json").tests
     during, after = (datetime.fromisoformat(f"2026-12-26T{hour}:00+00:00") for hour in (15, 20))
     assert approved(site, tests, now=during, sealing_key=lambda: None).identity == "approver@pveha.invalid"
     with pytest.raises(UnsafeTarget, match="window"):

@@ -26,7 +26,8 @@ from tests.support.plan_kit import downtime
 from tests.support.signer import vouched_for
 
 RELEASE = Path(__file__).with_name("58f7dd6e")
-QUICK, UPDATE = "8c2b580f", "0665a217"
+QUICK = "8c2b580f"
+UPDATE = "0665a217"
 RUN = f"reports/office/20270101T044751Z-{QUICK}"
 RECORD = "reports/office/acceptance/20270101T045037Z"
 
@@ -63,7 +64,8 @@ def test_the_run_counts_in_a_new_record(shell: Shell, site: Path) -> None:
 
 @pytest.mark.slow
 def test_the_run_counts_with_or_without_the_store(site: Path) -> None:
-    reports, (name, cluster) = site / "reports", SITES[RELEASE.name]
+    reports = site / "reports"
+    (name, cluster) = SITES[RELEASE.name]
     found = history(reports, name, cluster, simulated=True)
     assert ([run.run for run in found.runs], found.uncounted) == ([QUICK], ())
     (reports / name / ".history.sqlite").unlink()

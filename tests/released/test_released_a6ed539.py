@@ -21,7 +21,8 @@ from tests.simulated.cli.commands.cli_kit import Shell
 from tests.simulated.plugin.plugin_kit import Bench
 
 RELEASE = Path(__file__).with_name("a6ed539")
-QUICK, KILLED = "fe5af9bc", "2015481f"
+QUICK = "fe5af9bc"
+KILLED = "2015481f"
 RUN = f"reports/office/20261230T013747Z-{QUICK}"
 RECORD = "reports/office/acceptance/20261230T014502Z"
 
@@ -55,7 +56,8 @@ def test_the_run_counts_in_a_new_record(shell: Shell, site: Path) -> None:
 
 @pytest.mark.slow
 def test_the_run_counts_for_its_node_with_or_without_the_store(site: Path) -> None:
-    reports, (name, cluster) = site / "reports", SITES[RELEASE.name]
+    reports = site / "reports"
+    (name, cluster) = SITES[RELEASE.name]
     found = history(reports, name, cluster, simulated=True)
     assert ([run.run for run in found.runs], found.uncounted) == ([QUICK], ())
     assert {proof.cell.subject for proof in found.proofs} == {"pve1"}

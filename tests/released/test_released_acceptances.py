@@ -38,7 +38,8 @@ def test_the_run_still_completes_a_record_with_the_same_keys(shell: Shell, site:
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", site / "key"], check=True)
     keep_proofs(site / "site.yml")
     raise_rto(site / "site.yml")
-    old, (run,) = record_in(site), site.glob("reports/office/2*")
+    old = record_in(site)
+    (run,) = site.glob("reports/office/2*")
     done = shell.pveha("acceptance", "site.yml")
     (new,) = set(old.parent.glob("2*")) - {old}
     assert run.name in (new / "SOURCES").read_text(encoding="utf-8")

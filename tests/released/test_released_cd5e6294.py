@@ -17,7 +17,8 @@ from tests.simulated.cli.commands.cli_kit import Shell
 pytestmark = pytest.mark.slow
 
 RELEASE = Path(__file__).with_name("cd5e6294")
-QUICK, DRILL = "d16be6a3", "42c0ed08"
+QUICK = "d16be6a3"
+DRILL = "42c0ed08"
 OFFICE_RECORD = "reports/office/acceptance/20270102T004159Z"
 STANDBY_RECORD = "reports/annex/acceptance/20270102T004234Z"
 

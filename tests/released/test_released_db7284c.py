@@ -42,7 +42,8 @@ def test_a_watched_update_is_verified_judged_and_reported(shell: Shell, site: Pa
 
 @pytest.mark.slow
 def test_both_runs_count_for_the_forecast_with_or_without_their_store(site: Path) -> None:
-    reports, (name, cluster) = site / "reports", SITES[RELEASE.name]
+    reports = site / "reports"
+    (name, cluster) = SITES[RELEASE.name]
     found = history(reports, name, cluster, simulated=True)
     assert ([run.run for run in found.runs], found.uncounted) == (list(RUNS), ())
     assert track_record(found) == TrackRecord(held=1, checked=1)

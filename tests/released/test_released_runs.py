@@ -151,7 +151,8 @@ def test_other_rules_are_no_sign_of_a_change(sealed_run: Path) -> None:
 
 def under_todays_rules(run: Path) -> None:
     """The journal says that it was made under today's rules; everything is sealed anew."""
-    prev, changed = "0" * 64, []
+    prev = "0" * 64
+    changed = []
     for line in read(run / "journal.jsonl"):
         data = line.data | {"rules": RULES} if line.kind == "run.open" else line.data
         new = Line(line.schema, line.seq, prev, line.mono, line.utc, line.kind, line.test, data)

@@ -130,7 +130,8 @@ def the_journal_says_what_it_said(played: Played) -> None:
     """Each kind of line has every field that it always had, and the loss of a node is told by the same names."""
     then, now = (read(run / "journal.jsonl") for run in (played.then, played.result.folder))
     assert now[0].data["rules"] == RULES
-    old, new = fields(then), fields(now)
+    old = fields(then)
+    new = fields(now)
     assert len(old.keys() & new.keys()) >= 20
     assert {kind: sorted(old[kind] - new[kind]) for kind in old.keys() & new.keys() if old[kind] - new[kind]} == {}
     assert seen(then) - seen(now) == set()

@@ -135,7 +135,8 @@ def _returns(method: Callable[..., Any]) -> Any:
 
 def _fits(value: Any, hint: Any) -> bool:
     """Return whether the value is of that type, as far as classes, unions and collections tell."""
-    origin, args = get_origin(hint) or hint, get_args(hint)
+    origin = get_origin(hint) or hint
+    args = get_args(hint)
     if origin in (Union, UnionType):
         return any(_fits(value, one) for one in args)
     if origin is Any or not isinstance(origin, type) or getattr(origin, "_is_protocol", False):
@@ -162,7 +163,8 @@ class LateTask:
         pass
 
     def join(self) -> None:
-        body, self.body = self.body, None
+        body = self.body
+        self.body = None
         if body is not None:
             body()
 

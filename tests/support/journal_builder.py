@@ -114,7 +114,8 @@ def read_processes(node: str, first: float, last: float) -> Entry:
 
 def runs(sid: str, node: str, *moments: float) -> list[Entry]:
     """The guest's process was seen on the node from the first moment on, gone at the second one, there again …"""
-    what, entries = f"runs/{sid}@{node}", list[Entry]()
+    what = f"runs/{sid}@{node}"
+    entries = list[Entry]()
     for number, moment in enumerate(moments):
         old, new = ("running", "gone") if number % 2 else ("gone", "running")
         entries.append(seen(what, old if number or moment > -10 else None, new, moment, moment, "process table"))

@@ -12,7 +12,8 @@ from tests.support import whole_run
 from tests.support.warm_start import COLD
 from tests.support.whole_run import Place
 
-PER_GUEST, PER_NODE = 2, 60
+PER_GUEST = 2
+PER_NODE = 60
 """API requests and SSH commands, together, that reading a site may take."""
 
 

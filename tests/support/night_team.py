@@ -24,7 +24,8 @@ def follow(world: World, runbook: str) -> dict[str, float]:
     preface, *steps = section.split("\n### ")
     (function,) = (block for block in preface.split("\n\n") if "newest()" in block)
     patience = 60 * int(re.search(r"doesn't work after (\d+) min", preface)[1])
-    began, back = world.timeline.now, {}
+    began = world.timeline.now
+    back = {}
 
     def look() -> None:
         for guest in world.guests.values():

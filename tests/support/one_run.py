@@ -85,7 +85,8 @@ def gaps_of(site: LastingSite, ended: Ended) -> set[str]:
 
 def lost_masters(truth: list[dict[str, Any]]) -> list[str]:
     """Return the nodes that were without power when another one became CRM master."""
-    off, lost = "", []
+    off = ""
+    lost = []
     for event in truth:
         if event["kind"] in ("power_off", "power_on"):
             off = event["node"] if event["kind"] == "power_off" else ""

@@ -75,7 +75,8 @@ class Played:
         self.after_act: Callable[[], None] = lambda: None
         self.commands: list[str] = []
         """What was sent to the nodes over SSH."""
-        api, clock = cast("PveApi", _Api(self.world)), _WorldClock(self.gate)
+        api = cast("PveApi", _Api(self.world))
+        clock = _WorldClock(self.gate)
         nodes = Nodes(Node(name, self._ssh(name), None, clock, ()) for name in self.world.nodes)
         self.site = replace(
             observer_of(self.world, api=api, clock=clock).site,
@@ -105,7 +106,8 @@ class Played:
 
     def contents(self) -> dict[str, Any]:
         """Return all that test guests could leave behind or destroy, by the simulator's own record."""
-        world, store = self.world, self.world.pmxcfs.store
+        world = self.world
+        store = self.world.pmxcfs.store
         views = [NodeFacts(world, node) for node in world.nodes.values()]
         return {
             "guests": {vmid: configured(views[0], guest) for vmid, guest in world.guests.items()},

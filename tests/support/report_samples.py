@@ -95,7 +95,8 @@ def one_test(role: str, *, slow: str = "accepted") -> tuple[dict[str, Any], Test
     """A test whose guests recover one after the other; with ``slow`` the fourth is too slow, the fifth lost."""
     times = PHASES[role]
     ident = f"suites/nodes/test_power_loss.py::test_power_loss[{role}]"
-    claims, probes = [], []
+    claims = []
+    probes = []
     for index, vmid in enumerate(GUESTS):
         back: float | None = times[7] - 8.5 + 1.7 * index
         if slow != "accepted":

@@ -22,7 +22,8 @@ MOST = {
 def of_the_quick_run() -> dict[str, int]:
     """Play the run, and return each count that has a limit."""
     with whole_run.place() as here:
-        inventory, counts = here.folder / "sim-demo.yml", here.folder / "counted.json"
+        inventory = here.folder / "sim-demo.yml"
+        counts = here.folder / "counted.json"
         inventory.write_text((whole_run.ROOT / "tests/released/28d8127e/inventories" / inventory.name).read_text())
         words = whole_run.typed(inventory, here, "--pveha-preset=quick", "-p", "benchmarks.counted")
         environment = {**here.environment, **IN_PROCESS, "PVEHA_COUNTED": str(counts)}

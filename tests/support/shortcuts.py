@@ -20,7 +20,8 @@ def install() -> None:
 
 def _parse_each_inventory_once() -> None:
     """Keep the YAML nodes of the last texts. Each load still makes its own data from them, and validates it."""
-    compose, known = document._compose, dict[str, Any]()
+    compose = document._compose
+    known = dict[str, Any]()
 
     def composed(file: document.Document, text: str) -> Any:
         node = known.pop(text, None) or compose(file, text)

@@ -39,7 +39,10 @@ _SUMMARY = 20
 """The last seconds of these. The cases that are left get skipped in them, and the tables are printed."""
 _HANGS = 600
 """Seconds after which a process has hung, even if only the end of the proof has stopped it."""
-_ENDS, _KILLS_END, _CUT, _SEED = "PROOF_ENDS", "PROOF_KILLS_END", "PROOF_CUT", "PROOF_SEED"
+_ENDS = "PROOF_ENDS"
+_KILLS_END = "PROOF_KILLS_END"
+_CUT = "PROOF_CUT"
+_SEED = "PROOF_SEED"
 """The environment gives these to xdist's workers, and to the runs that fork."""
 
 
@@ -83,7 +86,8 @@ def _seconds_to_begin(minutes: float) -> float:
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
-    first, minutes = int(os.environ.get(_SEED, 0)), metafunc.config.getoption("minutes") or 0
+    first = int(os.environ.get(_SEED, 0))
+    minutes = metafunc.config.getoption("minutes") or 0
     if "new_history" in metafunc.fixturenames:
         metafunc.parametrize("new_history", range(first, first + round(minutes / 60 * _HISTORIES_PER_HOUR)))
     if "new_seed" in metafunc.fixturenames:

@@ -84,7 +84,8 @@ class Authority:
     def reply(self, query: bytes) -> bytes:
         """The answer to that request."""
         number = next(self.numbers)
-        asked, answer = self.place / f"{number}.tsq", self.place / f"{number}.tsr"
+        asked = self.place / f"{number}.tsq"
+        answer = self.place / f"{number}.tsr"
         asked.write_bytes(query)
         command = [
             "openssl",

@@ -28,7 +28,8 @@ def planted(folder: Path, *names: str) -> str:
 
 def _reboot_in_turn(site: Site, nodes: list[Node]) -> None:
     """Reboot each node half a minute after the one before it is back."""
-    left, rebooted = list(nodes), list[str]()
+    left = list(nodes)
+    rebooted = list[str]()
 
     def reboot() -> None:
         if left:

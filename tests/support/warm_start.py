@@ -104,14 +104,16 @@ def run_pytest(words: Sequence[str], *, env: Mapping[str, str], cwd: Path, limit
 def run(module: str, words: Sequence[str], *, env: Mapping[str, str], cwd: Path, limit: float = LIMIT) -> Ended:
     """Run ``python -m`` that module with these words and without input."""
     install()
-    line, environment = [sys.executable, "-m", module, *words], {**env, _BY_RUN: "yes"}
+    line = [sys.executable, "-m", module, *words]
+    environment = {**env, _BY_RUN: "yes"}
     with tempfile.TemporaryFile("w+") as out, tempfile.TemporaryFile("w+") as err:
         if _plays_in_process(environment) and resident(env).exists():
             order = {"module": module, "words": list(words), "env": environment, "cwd": str(cwd)}
             process = _Resident(order, out.fileno(), err.fileno())
         else:
             process = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=out, stderr=err, env=environment, cwd=cwd)
-        ends, began = linux.pidfd_open(process.pid), time.monotonic()
+        ends = linux.pidfd_open(process.pid)
+        began = time.monotonic()
         hangs = not select.select([ends], [], [], min(limit, time_budget.seconds_left()))[0]
         os.close(ends)
         if hangs:
@@ -181,7 +183,8 @@ def _first_nursery() -> socket.socket:
 
 def _start_by(nursery: Callable[[], socket.socket]) -> None:
     """Let ``subprocess.Popen`` ask that nursery for what it can start."""
-    alone, prctl = threading.Lock(), ctypes.CDLL(None).prctl
+    alone = threading.Lock()
+    prctl = ctypes.CDLL(None).prctl
 
     def start(process: Any, *arguments: Any) -> None:
         asked = _ARGUMENTS.bind(process, *arguments).arguments

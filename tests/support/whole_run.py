@@ -71,7 +71,8 @@ class Place:
         By default corosync has one link, and there are no bonds or named switches. To save time, guests are probed
         four times a second instead of ten, and the canaries are ordinary guests.
         """
-        yaml, content = YAML(), deepcopy(_template())
+        yaml = YAML()
+        content = deepcopy(_template())
         del content["networks"], content["simulator"]["bonds"]
         for guest in content["guests"] if not canaries else ():
             guest.pop("canary", None)
@@ -197,7 +198,8 @@ def ended(
     breaks: Breaks = None,
 ) -> Ended:
     """Run the suites, hold the run to the promises, and return exit code and output, also without a verdict."""
-    arguments, watch = typed(inventory, place, *words, suites=suites), oracle.watch(place.folder)
+    arguments = typed(inventory, place, *words, suites=suites)
+    watch = oracle.watch(place.folder)
     done = run_pytest(arguments, env=place.environment, cwd=ROOT, limit=limit)
     watch.check(arguments, done.returncode, done.output, breaks=breaks)
     return done

@@ -124,7 +124,8 @@ def test_locks_are_hashed_and_name_no_host(file: str) -> None:
 
 def test_locks_cover_what_is_declared() -> None:
     """Runtime and build requirements are in the one lock, these and the developers' in the other, alike."""
-    runtime, everything = locked("requirements.lock"), locked("requirements-dev.lock")
+    runtime = locked("requirements.lock")
+    everything = locked("requirements-dev.lock")
     assert {bare(each) for each in PROJECT["dependencies"]} | {"hatchling"} <= runtime.keys()
     assert {bare(each) for each in PROJECT["optional-dependencies"]["dev"]} <= everything.keys()
     assert runtime.items() <= everything.items()

@@ -79,7 +79,8 @@ def test_only_a_plan_lets_one_answer_stand_for_several_and_never_an_error() -> N
 
 
 def test_a_pass_goes_on_when_it_is_opened_again_unless_its_thread_slept(ask: Ask) -> None:
-    shared, answers = Pass(CLOCK), []
+    shared = Pass(CLOCK)
+    answers = []
     for between in (lambda: None, lambda: CLOCK.sleep(0), lambda: None):
         with shared.open():
             answers.append(ask())
@@ -205,7 +206,8 @@ def test_workers_ask_at_the_same_time_and_share_the_pass(ask: Ask) -> None:
 
 
 def test_the_first_error_is_raised_and_no_further_question_begins() -> None:
-    asked, together = [], threading.Barrier(2, timeout=10)
+    asked = []
+    together = threading.Barrier(2, timeout=10)
 
     def fail(name: str) -> None:
         asked.append(name)

@@ -62,7 +62,8 @@ def test_the_load_logs_its_writes_and_removes_its_image_without_a_lease(tmp_path
     job |= {"size": 1 << 23, "block": 4096, "rate": 20, "depth": 2, "seconds": 30, "lease": 30}
 
     def call(verb: str) -> str:
-        words, text = [sys.executable, "-", verb, json.dumps(job)], programs.text("ceph_load.py")
+        words = [sys.executable, "-", verb, json.dumps(job)]
+        text = programs.text("ceph_load.py")
         return subprocess.run(words, input=text, cwd=tmp_path, capture_output=True, text=True, check=True).stdout
 
     call("start")

@@ -57,7 +57,8 @@ def test_a_file_that_cant_be_replaced_stays(tmp_path: Path, write: Callable[[Pat
 
 
 def test_a_named_file_keeps_its_link_and_its_mode(tmp_path: Path) -> None:
-    target, link = tmp_path / "target", tmp_path / "link"
+    target = tmp_path / "target"
+    link = tmp_path / "link"
     target.touch(0o600)
     link.symlink_to(target)
     rewrite(link, b"new")

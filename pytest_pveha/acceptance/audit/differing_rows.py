@@ -24,7 +24,8 @@ def differences(sealed: Any, computed: Any, where: str = "") -> Iterator[str]:
             path = f"{where}.{key}" if where else key
             yield from differences(sealed.get(key, _ABSENT), computed.get(key, _ABSENT), path)
     elif isinstance(sealed, list) and isinstance(computed, list) and _are_rows([*sealed, *computed]):
-        sealed_rows, computed_rows = _by_name(sealed), _by_name(computed)
+        sealed_rows = _by_name(sealed)
+        computed_rows = _by_name(computed)
         for name in computed_rows | sealed_rows:
             yield from differences(sealed_rows.get(name, _ABSENT), computed_rows.get(name, _ABSENT), f"{where}[{name}]")
         if sealed_rows.keys() == computed_rows.keys() and list(sealed_rows) != list(computed_rows):

@@ -39,8 +39,10 @@ class UncountedRun:
 
 def uncounted_runs(site: Path, inputs: RecordInputs, archive: Archive) -> list[UncountedRun]:
     """Return those runs, oldest first. A copy of a counted run is none."""
-    inventory, runs = inputs.inventory, []
-    counted_folders, counted_ids = {run.folder for run in archive.runs}, {run.id for run in archive.runs}
+    inventory = inputs.inventory
+    runs = []
+    counted_folders = {run.folder for run in archive.runs}
+    counted_ids = {run.id for run in archive.runs}
     identity = [inventory.name, inventory.model.cluster.name, inventory.simulated]
     for folder in run_folders(site):
         with suppress(OSError, ValueError, LookupError, TypeError):  # a folder that can't be read contradicts nothing

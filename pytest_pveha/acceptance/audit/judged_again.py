@@ -95,7 +95,8 @@ def archive_of(site: Path, inputs: RecordInputs, entries: Mapping[str, HistoryEn
     """
     declared = DeclaredSite.by(inputs.inventory)
     as_read = {run.folder: run for run in inputs.runs}
-    runs, killed = [], {}
+    runs = []
+    killed = {}
     for entry in without_former_guests([*entries.values(), *(_killed(site / name) for name in inputs.killed)], {}):
         if (entry.site, entry.cluster, entry.simulated) != (declared.site, declared.cluster, declared.simulated):
             raise EvidenceError(f"{entry.folder} is a run of another cluster than the record's")

@@ -46,8 +46,10 @@ _OF_ONE_PRINT: Final = re.compile(rb"\(D:\d{14}[-+]\d\d'\d\d'\)|\[<[0-9a-f]{32}>
 @without_garbage_collection()
 def recompute(folder: Path) -> Recomputation:
     """Return what computing the record in that folder again has shown. Its defects are findings, not errors."""
-    site, result = folder.resolve().parent.parent, Recomputation()
-    sealed, data = _json_in(folder / RECORD), _json_in(folder / INPUTS)
+    site = folder.resolve().parent.parent
+    result = Recomputation()
+    sealed = _json_in(folder / RECORD)
+    data = _json_in(folder / INPUTS)
     rules = data.get("rules")
     if not isinstance(rules, int) or rules < FIRST_RULES:
         return _without_inputs(folder, site, sealed)

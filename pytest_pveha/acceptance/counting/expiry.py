@@ -147,7 +147,8 @@ class FreshResults(NewestResults):
         """Return the known or possible update since the run that makes these proofs stale; None without one."""
         if updates := self.versions.updates_since(self._proven_versions(run), proofs):
             return reasons.UPDATED(updates="; ".join(updates))
-        declared, tested = self.inventory.model.site.version, run.entry.past.pve.values()
+        declared = self.inventory.model.site.version
+        tested = run.entry.past.pve.values()
         if declared and not self.present.is_live and any(is_older(version, declared) for version in tested):
             return reasons.UPDATE_DECLARED(version=declared)
         newest = self.runs[-1]

@@ -166,7 +166,8 @@ class GuestForecasts(FreshResults):
 
     def waits_too_long(self, forecast: GuestRecovery) -> bool:
         """Return whether the forecast was in time, but today's longer wait for start tasks exceeds the RTO."""
-        now, rto = self._guest_now(forecast.sid), self.rtos.get(forecast.sid)
+        now = self._guest_now(forecast.sid)
+        rto = self.rtos.get(forecast.sid)
         if now is None or rto is None or not forecast.outlook.restarts:
             return False
         return forecast.latest <= rto < _latest_with(forecast, now)
@@ -225,7 +226,8 @@ class GuestForecasts(FreshResults):
 
     def is_repaired_since(self, sid: str, run: SourceRun) -> bool:
         """Return whether that run found that HA might not bring the guest back, and the cause is seen to be gone."""
-        then, now = run.forecasts.get(sid), self._outlook_today(sid)
+        then = run.forecasts.get(sid)
+        now = self._outlook_today(sid)
         if then is None or now is None or now.why:
             return False
         return bool(then.outlook.why) or not then.outlook.ha
@@ -239,7 +241,8 @@ class GuestForecasts(FreshResults):
 
     def late_before_its_boot(self, sid: str) -> Finding | None:
         """Return that HA's waits alone may exceed the RTO of a guest whose boot was never timed; None if they don't."""
-        now, answer = self._outlook_today(sid), self.answers.get(sid)
+        now = self._outlook_today(sid)
+        answer = self.answers.get(sid)
         if now is None or (answer and answer.forecast.boot):
             return None
         return next(GuestRecovery(sid, replace(now, rto=self.rtos.get(sid))).findings(), None)

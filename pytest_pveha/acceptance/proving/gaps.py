@@ -86,7 +86,10 @@ class _Words(Formatter):
         return _FORMATS[format_spec](value)
 
 
-_MISSING, _FAILED, _UNPROVABLE, _EXCEPTED = State.MISSING, State.FAILED, State.UNPROVABLE, State.EXCEPTED
+_MISSING = State.MISSING
+_FAILED = State.FAILED
+_UNPROVABLE = State.UNPROVABLE
+_EXCEPTED = State.EXCEPTED
 
 # --- of any requirement
 

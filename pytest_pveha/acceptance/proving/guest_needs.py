@@ -34,7 +34,8 @@ SEEN_IN_A_COPY: Final = (
 
 def lacks_something(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
     """Return why the guest may come up without a service, however soon the guests that it needs are back."""
-    boot, needs = guest.boot or Timed(), guest.needs
+    boot = guest.boot or Timed()
+    needs = guest.needs
     if units := boot.services.not_enabled if boot.services and boot.missing else ():
         return gaps.NOT_ENABLED(missing=list(units))
     if boot.missing and boot.by == Timed.RESTART:
@@ -64,7 +65,8 @@ def lacks_something(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
 
 
 def _lacks_a_guest(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
-    needs, copied_in = guest.needs, site.copied_in(guest.sid)
+    needs = guest.needs
+    copied_in = site.copied_in(guest.sid)
     if without_ha := [sid for sid in (*needs.guests, *needs.absent_guests) if not site.is_under_ha(sid)]:
         commands = " and ".join(f"`ha-manager add {sid}`" for sid in without_ha)
         is_sure = guest.lacked or not set(without_ha).isdisjoint(needs.guests)

@@ -35,7 +35,8 @@ def with_obstacle(requirement: Requirement, guest: Guest, nodes: Nodes) -> Requi
     """Return the guest's requirement as unprovable if no run can add what its proof lacks."""
     if requirement.gap is None or guest.has_left_ha:
         return requirement
-    gap, timing = requirement.gap, BootTiming(guest, nodes.testable)
+    gap = requirement.gap
+    timing = BootTiming(guest, nodes.testable)
     left_out = _trials_left_out(guest, gap)
     ungranted = [word for word in left_out if not grants(guest.site.inventory, fault=word)]
     if NETWORK_TRIALS in ungranted and not timing.is_probed:  # without a probe, no failover shows its network
@@ -124,7 +125,8 @@ class BootTiming:
 
     @property
     def is_by_node_test(self) -> bool:
-        site, home = self.guest.site, self.guest.present.node
+        site = self.guest.site
+        home = self.guest.present.node
         migrates_live = self._needs_a_copy and never_crashes(site.inventory.model.production)
         # a live migration doesn't boot it, and a test that timed nothing won't next time
         if migrates_live or self._node_test_timed_no_boot:
@@ -144,7 +146,8 @@ class BootTiming:
     def _obstacle(self) -> ProofGap | None:
         if self.is_by_restore or self.is_by_node_test:
             return None
-        guest, home = self.guest, self.guest.present.node or "its node"
+        guest = self.guest
+        home = self.guest.present.node or "its node"
         if self._needs_a_copy and (obstacle := self._obstacle_of_restore):
             why = f"Only a restore can time its boot without stopping it. {obstacle.why}"
             return replace(obstacle, why=why, remedy=words.joined(obstacle.remedy, _OR_RESTART))
@@ -197,7 +200,8 @@ class BootTiming:
     @cached_property
     def _node_test_timed_no_boot(self) -> bool:
         """Whether its node was last tested while it ran there, and that didn't time its boot."""
-        site, sid = self.guest.site, self.guest.sid
+        site = self.guest.site
+        sid = self.guest.sid
         for run in reversed(site.fresh_runs):
             is_tested = run.loss_of(run.homes.get(sid, "")) is Outcome.ACCEPTED
             if is_tested and sid in run.forecasts and not site.was_different(sid, run):

@@ -58,7 +58,8 @@ class Guest:
         guest = Requirement(Kind.GUEST, self.sid, self.present.name or self.sid)
         if gap := self.gap():
             return guest.lacking(gap)
-        answer, failover = self.answer, self.failover_measured_in
+        answer = self.answer
+        failover = self.failover_measured_in
         assert answer is not None
         assert failover is not None
         forecast = answer.forecast
@@ -119,13 +120,15 @@ class Guest:
         inventory = self.site.inventory
         if entry := inventory.model.guest(self.sid):
             return entry.ha
-        found, block = (inventory.found or {}).get(self.sid), inventory.written.find_guests
+        found = (inventory.found or {}).get(self.sid)
+        block = inventory.written.find_guests
         return found is None or block is None or by_rules(self.sid, found, block, ha=True).ha
 
     # --- 2. its newest forecast wasn't rejected, hasn't gone stale, and no failed test casts doubt on it
 
     def _forecast_does_not_count(self, answer: GuestAnswer) -> ProofGap | None:
-        forecast, site = answer.forecast, self.site
+        forecast = answer.forecast
+        site = self.site
         if forecast.in_time in (InTime.NO, InTime.MAYBE) and self._meets_new_rto(forecast):
             return gaps.RTO_RAISED()
         if forecast.outcome is Outcome.REJECTED:
@@ -312,7 +315,8 @@ def guests_of(site: Evidence) -> Iterator[Guest]:
     """Yield each HA guest, and each that was taken out of HA despite its RTO, by VMID."""
     if not site.inventory.model.cluster.proxmox:
         return
-    guests, names_without_ha = _as_last_seen(site), _taken_out_of_ha(site)
+    guests = _as_last_seen(site)
+    names_without_ha = _taken_out_of_ha(site)
     # Add today's HA guests, and keep a former one only if it has an RTO: the readiness checks then object to it.
     if site.present.guests is not None:
         guests = {sid: guest for sid, guest in guests.items() if sid in site.rtos} | dict(site.present.guests)

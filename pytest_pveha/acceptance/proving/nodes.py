@@ -31,7 +31,8 @@ _MEASURES: Final = ("recovery_time",)
 
 def _requirement(site: Evidence, name: str) -> Requirement:
     """Return the node as proven, or with its gap. The last run that took it down decides about its own proof."""
-    node, last_run = Requirement(Kind.NODE, name, name), site.last_test(name)
+    node = Requirement(Kind.NODE, name, name)
+    last_run = site.last_test(name)
     if name not in site.inventory.model.nodes:
         return node.lacking(gaps.NOT_IN_INVENTORY())
     if name not in site.members:
@@ -42,7 +43,8 @@ def _requirement(site: Evidence, name: str) -> Requirement:
         return node.lacking(gaps.UNTESTED())
     if gap := _gap_of_loss(site, name, last_run) or cables.broken_off(site, name, last_run):
         return node.lacking(gap)
-    own_proofs, software = _proofs_of_loss(site, name, last_run), shared_software(site, name)
+    own_proofs = _proofs_of_loss(site, name, last_run)
+    software = shared_software(site, name)
     if software is None:  # it was lost on its present software
         return replace(node, proofs=own_proofs).proven(last_run)
     if not (software.master_loss and software.kernel_loss and software.tried_in):

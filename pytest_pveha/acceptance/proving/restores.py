@@ -44,7 +44,8 @@ def restorable(site: Evidence) -> list[str]:
 
 def why_not_restored(site: Evidence, sid: str, guest: HaGuest) -> ProofGap | None:
     """Return why no run can restore the guest and see its copy boot; None if one can."""
-    backup, entry = site.inventory.model.backup, site.inventory.model.guest(sid)
+    backup = site.inventory.model.backup
+    entry = site.inventory.model.guest(sid)
     if backup is None or backup.restore is None:
         return gaps.RESTORE_NOT_ALLOWED()
     if mute := why_copy_is_mute(site, sid, guest):
@@ -104,6 +105,7 @@ def _has_room_now(site: Evidence, sid: str, obstacle: Finding) -> bool:
 
 def _may_be_heard_now(site: Evidence, sid: str, silence: Finding) -> bool:
     """Return whether a VM whose copy stayed silent has got an agent since, or a probe that names its address."""
-    present, entry = (site.present.guests or {}).get(sid), site.inventory.model.guest(sid)
+    present = (site.present.guests or {}).get(sid)
+    entry = site.inventory.model.guest(sid)
     has_probe = entry is not None and any(probe.tcp or probe.http or probe.icmp for probe in entry.probes)
     return (present is not None and present.has_agent) or (has_probe and not silence.fields.get("had_probe"))

@@ -39,7 +39,8 @@ def _guest(site: Evidence, sid: str, name: str, tier: str) -> Requirement:
 
     A ``limit`` would recur in each drill, and a ``mishap`` may not.
     """
-    guest, result = Requirement(Kind.GUEST, sid, name), newest_drill(site)
+    guest = Requirement(Kind.GUEST, sid, name)
+    result = newest_drill(site)
     in_drill = guest_in_drill(result, sid, tier) if result else GuestInDrill()
     if in_drill.failure:
         return guest.lacking(gaps.REJECTED(as_sentence(in_drill.failure.text), as_sentence(in_drill.failure.remedy)))

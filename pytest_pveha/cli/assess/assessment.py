@@ -258,7 +258,8 @@ def _of_inventory(inventory: InventoryFile, site: Site, reports: Path, tell: Tel
     path = inventory.path
     file = quote(str(path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path))
     commands: dict[Need, str] = {"bmc": f"pveha run {file} -m readiness", "inventory": f"pveha run {file} -m readiness"}
-    steps, record = _testing(file), track_record(past).sentence
+    steps = _testing(file)
+    record = track_record(past).sentence
     return Assessment(
         model.cluster.name, at, inventory.simulated, "inventory", checked, forecast, commands, steps, record
     )

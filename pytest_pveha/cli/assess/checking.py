@@ -71,7 +71,8 @@ def check_all(subject: AssessedSite, tell: Callable[[str], None]) -> Checked:
 def _rank(blocks: bool, finding: Finding) -> tuple[bool, ...]:
     """Return a key by which the worst comes first: what blocks tests before advice, the cluster before one guest."""
     code = finding.code
-    is_failure, is_of_cluster = finding.level == "fail", not finding.subject
+    is_failure = finding.level == "fail"
+    is_of_cluster = not finding.subject
     reasons_to_come_first = is_failure, finding.counts, code in GRAVE, code not in REMOTE, blocks, is_of_cluster
     return tuple(not reason for reason in reasons_to_come_first)
 
@@ -96,7 +97,8 @@ def _askable(subject: AssessedSite, checked: Checked) -> Iterator[Check]:
 
     ``subject.declared`` means that a person wrote the inventory, and ``subject.logins`` is empty without SSH.
     """
-    site, inventory = subject.site, subject.inventory
+    site = subject.site
+    inventory = subject.inventory
     for check in _checks_of_parts(subject):
         if check.name in OF_DECLARATIONS and not subject.declared:
             checked.lacks("inventory", check)
@@ -208,7 +210,9 @@ def _ask_and_note(subject: AssessedSite, check: Check, checked: Checked) -> list
 
 def _by_knowledge(findings: Iterable[Finding]) -> tuple[list[Finding], list[Finding], list[Finding]]:
     """Split the findings into those that can't tell, those that lack a declaration, and those that were seen."""
-    unknown, undeclared, seen = [], [], []
+    unknown = []
+    undeclared = []
+    seen = []
     for finding in findings:
         if finding.verdict == "inconclusive":
             unknown.append(finding)

@@ -20,8 +20,13 @@ ACROSS = 5
 GUESTS = 8
 """Guests that a node's box shows."""
 
-WIDTH, LABELS, GAP = 984, 190, 12
-_WIDEST, _BAR, _HEAD, _GUEST = 250, 40, 50, 26
+WIDTH = 984
+LABELS = 190
+GAP = 12
+_WIDEST = 250
+_BAR = 40
+_HEAD = 50
+_GUEST = 26
 _LETTER = 7.4
 """Pixels that a letter takes at most, on average."""
 _COMES_BACK = ("restarts", "may-stay-down")
@@ -99,7 +104,9 @@ def outage_bands(now: Situation) -> Iterator[Band]:
         boxes = []
         for number, node in enumerate(nodes):
             guests = [_as_it_is_now(guest) for guest in now.guests if guest.node == node]
-            x, state = GAP + number * (width + GAP), now.nodes[node]  # ``x`` is the left edge of the node's box
+            # ``x`` is the left edge of the node's box
+            x = GAP + number * (width + GAP)
+            state = now.nodes[node]
             boxes.append(Box(x, _cut(node, width - 44), state, state != "online", node, *_chips(guests, GAP, width)))
         yield Band(_height(boxes) + 2 * GAP, GAP, width, _height(boxes), (), tuple(boxes))
 
@@ -134,7 +141,8 @@ def _chips(guests: Sequence[_ShownGuest], top: int, width: int) -> tuple[tuple[G
 
 def _band(forecast: WhatIf, nodes: Sequence[NodePart], width: int) -> Band:
     """Lay out these nodes side by side, with bars for the quorum device and links above, and for storages below."""
-    topology, rows = forecast.topology, {(row.kind, row.name): row for row in forecast.rows}
+    topology = forecast.topology
+    rows = {(row.kind, row.name): row for row in forecast.rows}
     x_by_node = {node.name: LABELS + number * (width + GAP) for number, node in enumerate(nodes)}
 
     def bar(

@@ -29,7 +29,8 @@ def interlock_rules(inventory: InventoryFile, *, has_ceph: bool) -> Iterator[Che
     def objections(observer: Observer, losses: Iterable[Sequence[str]], *rules: Rule) -> Answer:
         """Apply the rules to each loss of nodes, and return the objections that are lasting or unclear."""
         surveys = [SiteSurvey(observer, site_terms(inventory), Reach(frozenset(lost))) for lost in losses]
-        lasting, unclear = [], []
+        lasting = []
+        unclear = []
         for survey, rule in product(surveys, rules):
             for objection in rule(survey, survey.reach):
                 cause = cause_of(objection)  # other causes are about work that passes, or about a run

@@ -149,7 +149,8 @@ def _views(site: Site, cluster: str, endpoints: Sequence[str]) -> dict[str, Memb
 
 def _guests(state: ClusterState, outage: OutageFacts) -> None:
     """Add the guests to ``outage``: their names, their requested HA states, and which run or were restarted."""
-    cluster, by_sid = state.site.cluster, outage.guests
+    cluster = state.site.cluster
+    by_sid = outage.guests
     by_sid |= state.guests
     outage.wanted = cluster.wanted()
     with suppress(SiteError):  # ids will do

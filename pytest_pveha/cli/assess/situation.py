@@ -62,7 +62,8 @@ class Situation:
 def situation(outage: OutageFacts) -> Situation:
     """Describe an outage: a headline, the state of each node and guest, and paragraphs of advice."""
     nodes = {name: _node_state(outage, name) for name in sorted(outage.view.online)}
-    guests, quorate = tuple(_guests(outage)), outage.view.quorate
+    guests = tuple(_guests(outage))
+    quorate = outage.view.quorate
     wait = _wait(outage, {guest.node for guest in guests if guest.state == "waiting"})
     paragraphs = (
         () if quorate else _no_quorum(outage),
@@ -91,7 +92,8 @@ def _node_state(outage: OutageFacts, node: str) -> str:
 
 def _guests(outage: OutageFacts) -> Iterator[GuestNow]:
     """Yield each guest with its node and state, unless it is stopped on purpose. Its id replaces an ambiguous name."""
-    services, name_counts = outage.manager.services, Counter(row.name for row in outage.guests.values())
+    services = outage.manager.services
+    name_counts = Counter(row.name for row in outage.guests.values())
     for sid, row in outage.guests.items():
         node = services[sid].node if sid in services else row.node
         if state := _guest_state(outage, sid, node, row.status):
@@ -105,7 +107,8 @@ def _guest_state(outage: OutageFacts, sid: str, node: str, status: str) -> str:
 
     ``service`` is the guest's entry in HA's status, and ``requested`` is its state in HA's configuration.
     """
-    service, requested = outage.manager.services.get(sid), outage.wanted.get(sid)
+    service = outage.manager.services.get(sid)
+    requested = outage.wanted.get(sid)
     on_member = node in outage.members
     maybe_reset = on_member and not outage.view.quorate  # then a watchdog's reset may have stopped the guest
     if requested in ("stopped", "disabled") or (not service and status == "stopped" and not maybe_reset):

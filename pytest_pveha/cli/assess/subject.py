@@ -95,7 +95,9 @@ def bare_site(way: WayIn) -> Site:
 @contextmanager
 def self_described(way: WayIn) -> Iterator[AssessedSite]:
     """Yield the site as ``pveha init`` describes it, without BMCs, probes, rooms and networks."""
-    draft, bare = _outline(way), bare_site(way)  # ``bare`` is the site with only its API and its nodes
+    # ``bare`` is the site with only its API and its nodes
+    draft = _outline(way)
+    bare = bare_site(way)
     with each_node_asked(observer_of(bare)) as logins:
         # without shells: rooms and failure domains that are guessed from Ceph's CRUSH map must not alarm
         source = Source(Access((), "", "", Path()), way.api, way.clock, nodes={})

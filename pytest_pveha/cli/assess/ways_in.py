@@ -68,7 +68,8 @@ def as_root(
 
     with ExitStack() as stack:
         stack.callback(way.close)
-        local_api, local_shell = PveshShell(who, way, clock), PipedShell(who, way, clock)
+        local_api = PveshShell(who, way, clock)
+        local_shell = PipedShell(who, way, clock)
         stack.callback(local_shell.close)
         stack.callback(local_api.close)
         with one_pass(clock):

@@ -9,7 +9,8 @@ from pytest_pveha.cli.output import say
 from pytest_pveha.errors import UsageError
 from pytest_pveha.terms.pasting import shell_word
 
-ANSWERED, NOBODY_ASKS = 0, 1
+ANSWERED = 0
+NOBODY_ASKS = 1
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -58,7 +59,8 @@ def run(options: argparse.Namespace) -> int:
             f"power cables plugged in, or plug them back in; to list open questions, type: pveha answer {inbox.run}"
         )
         return NOBODY_ASKS
-    word, user = MEANINGS[options.word], options.by or login()
+    word = MEANINGS[options.word]
+    user = options.by or login()
     said = inbox.say(options.step, word, user)
     if (said.word, said.user) != (word, user):
         say(f"{said.user} has said {said.word} before; the first answer counts")

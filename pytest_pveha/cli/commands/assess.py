@@ -113,7 +113,8 @@ def _assess(options: argparse.Namespace) -> Assessment:
     from pytest_pveha.cli.assess.assessment import assess_cluster, assess_inventory
     from pytest_pveha.inventory import load
 
-    kind, clock = _kind(options.target), LiveClock()
+    kind = _kind(options.target)
+    clock = LiveClock()
     for options_kind, names in _OPTIONS.items():
         if options_kind != kind and (given := next((name for name in names if getattr(options, name)), "")):
             raise UsageError(
@@ -180,7 +181,8 @@ def _by_token(options: argparse.Namespace, clock: Clock) -> AbstractContextManag
     from pytest_pveha.handles.wire.tls import Trust
     from pytest_pveha.inventory.secrets import SecretRef
 
-    place, token = api_endpoint(options.target), options.token_id or TOKEN_ID
+    place = api_endpoint(options.target)
+    token = options.token_id or TOKEN_ID
     if not options.token_file and not os.environ.get(TOKEN):
         from pytest_pveha.run.planning.token_roles import under_policy
 
@@ -223,7 +225,8 @@ class Progress:
     """Shows on standard error what is being read: in one line on a terminal, and every ten seconds in a log."""
 
     def __init__(self, clock: Clock, *, silent: bool) -> None:
-        self._clock, self._silent = clock, silent
+        self._clock = clock
+        self._silent = silent
         self._next = clock.deadline(_PATIENCE)
         self._shown = False
 

@@ -26,9 +26,12 @@ if TYPE_CHECKING:
     from pytest_pveha.results.history.present_site import PresentSite
     from pytest_pveha.run.planning.answer import PreflightAnswer
 
-READY, NOT_READY, CANT_TELL = 0, 1, 6
+READY = 0
+NOT_READY = 1
+CANT_TELL = 6
 
-_WIDTH, _HEIGHT = 80, 25
+_WIDTH = 80
+_HEIGHT = 25
 """The screen on which the result for a healthy site fits."""
 _LAST_ROWS = 5
 """The rows that warnings leave free: for the number of further ones, the hint and the result."""
@@ -117,7 +120,8 @@ class Screen:
 
         A failed check waits for the list of repairs, which may replace it. Any other obstacle is printed at once.
         """
-        answers, waiting = [], []
+        answers = []
+        waiting = []
         for answer in asking:
             answers.append(answer)
             is_obstacle = answer.verdict in ("no", "cant_tell") and not answer.warns and not answer.follows
@@ -252,7 +256,9 @@ def _conclude(all_answers: list[PreflightAnswer]) -> int:
 def _ready_line(all_answers: list[PreflightAnswer]) -> str:
     """Return the last line for a site that is ready, with the number of answers of each kind."""
     words = Counter(map(_word, all_answers))
-    not_applicable, warned, unanswered = words[WORDS["not_there"]], words["WARNING"], words["UNKNOWN"]
+    not_applicable = words[WORDS["not_there"]]
+    warned = words["WARNING"]
+    unanswered = words["UNKNOWN"]
     parts = [f"READY: {'' if unanswered else 'all '}{words[WORDS['yes']]} checks are OK"]
     if not_applicable:
         parts.append(f"{not_applicable} checks are about parts that the cluster doesn't have")

@@ -13,7 +13,8 @@ from pytest_pveha.errors import EvidenceError, UsageError
 if TYPE_CHECKING:
     from pytest_pveha.results.history import HistoryEntry
 
-NOT_WORSE, WORSE = 0, 1
+NOT_WORSE = 0
+WORSE = 1
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -70,7 +71,8 @@ def _compare(old: Path, new: Path) -> int:
     from pytest_pveha.results.report.compared import row_in_words, since, word
     from pytest_pveha.results.report.stored_run import StoredComparison
 
-    before, after = _entry(old), _entry(new)
+    before = _entry(old)
+    after = _entry(new)
     # the site's other runs show which differences are usual
     of_same_site = [
         entry

@@ -23,7 +23,8 @@ INVENTORY = Path("pveha-demo.yml")
 _PUBLIC_KEY = INVENTORY.with_suffix(".signing-key.pub")
 _PLAN = f"pveha plan {INVENTORY} --preset acceptance --consent"
 _RUN = f"pytest --inventory {INVENTORY} -m destructive"
-_CLUSTER, _LARGER_CLUSTER = "sim-demo.yml", "sim-hyperconverged.yml"
+_CLUSTER = "sim-demo.yml"
+_LARGER_CLUSTER = "sim-hyperconverged.yml"
 _FOR_THE_RECORD = ("pytest_pveha.acceptance.folder", "pytest_pveha.run.present", "pytest_pveha.run.result_files")
 """Modules that take seconds to import, which another CPU does while the tests run."""
 
@@ -177,7 +178,8 @@ def _selected_tests(cluster: str, selection: list[str], *, with_record: bool) ->
 
     If they pass, ``with_record`` also writes an acceptance record.
     """
-    inventory, key = _shipped(cluster), _key()
+    inventory = _shipped(cluster)
+    key = _key()
     files = [f"--pveha-inventory={inventory}", f"--pveha-signing-key={key}", _reports_option()]
     with _started_pytest(["--quiet", *files, *selection], {}, _FOR_THE_RECORD if with_record else ()) as run_tests:
         code = run_tests()

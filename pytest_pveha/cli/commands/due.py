@@ -15,7 +15,8 @@ from pytest_pveha.whole_files import rewrite
 if TYPE_CHECKING:
     from pytest_pveha.results.overview.site import SiteStatus
 
-NOTHING_DUE, SOMETHING_DUE = 0, 1
+NOTHING_DUE = 0
+SOMETHING_DUE = 1
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

@@ -125,7 +125,8 @@ def parse_since(text: str, now: float) -> float:
     """Return the moment that ``--since`` means, in this machine's time zone. It takes journalctl's usual forms."""
     from pytest_pveha.inventory.values import parse_duration
 
-    today, words = datetime.fromtimestamp(now, UTC).astimezone().date(), text.strip()
+    today = datetime.fromtimestamp(now, UTC).astimezone().date()
+    words = text.strip()
     day, _, hour = words.lower().partition(" ")
     if day in ("today", "yesterday"):
         words = f"{today - timedelta(days=day == 'yesterday')} {hour or time()}"

@@ -17,7 +17,9 @@ from pytest_pveha.whole_files import write_whole
 if TYPE_CHECKING:
     from pytest_pveha.judge.stored_verdict import Verdict
 
-SAME, DIFFERENT, CANT_TELL = 0, 1, 6
+SAME = 0
+DIFFERENT = 1
+CANT_TELL = 6
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -51,7 +53,8 @@ def run(options: argparse.Namespace) -> int:
 
     folder = folder_of(options.run_folder)
     verdict = judged(folder)
-    rejudged, path = dump(verdict), folder / "verdict.json"
+    rejudged = dump(verdict)
+    path = folder / "verdict.json"
     written = _bytes(path) or None  # an empty file means that the disk was full
     report = partial(complain, prefix="") if options.print_json else say
     # a sentence if another version's rules judged the run; then a difference is no sign of tampering

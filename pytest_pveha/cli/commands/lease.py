@@ -7,7 +7,8 @@ from pathlib import Path
 
 from pytest_pveha.cli.output import say
 
-FREE, HELD = 0, 1
+FREE = 0
+HELD = 1
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

@@ -116,7 +116,8 @@ def run(options: argparse.Namespace) -> int:
         return _plan(options, {})
     from pytest_pveha.cli.ask_offers import Answers
 
-    answers, is_interrupted = Answers(_given_guests(options)), False
+    answers = Answers(_given_guests(options))
+    is_interrupted = False
     shown_repairs: Sequence[str] = ()
     while True:
         code, handover = _plan_and_propose(options)

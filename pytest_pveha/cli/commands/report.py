@@ -68,7 +68,8 @@ def run(options: argparse.Namespace) -> int:
 
         require()
     folder = folder_of(options.run_folder).resolve()
-    journal, sealed = folder / "journal.jsonl", (folder / MANIFEST).exists()
+    journal = folder / "journal.jsonl"
+    sealed = (folder / MANIFEST).exists()
     output = options.output or (folder.with_name(f"{folder.name}{RENDERED}") if sealed else folder)
     if sealed_around(output):
         raise UsageError(f"--output {output}: is in a sealed folder, which must not change; name another folder")

@@ -20,7 +20,9 @@ from pytest_pveha.terms.durations import elapsed, length
 from pytest_pveha.terms.purposes import NIGHT
 from pytest_pveha.whole_files import rewrite
 
-DIRTY, REJECTED, UNPROVEN = 7, 1, 6
+DIRTY = 7
+REJECTED = 1
+UNPROVEN = 6
 GOES_ON = frozenset({0, REJECTED, UNPROVEN})
 """Exit codes of a run after which another may follow."""
 
@@ -115,7 +117,8 @@ def _may_go_on(played: Sequence[FinishedRun], seconds: float) -> bool:
 def _run_pytest(words: Sequence[str], reports: Path) -> FinishedRun:
     """Run pytest to its end, and return its result. After a signal, wait until it has healed the site."""
     earlier_folders = set(run_folders(reports))
-    process, stopped = subprocess.Popen(words), False
+    process = subprocess.Popen(words)
+    stopped = False
     while True:
         try:
             code = process.wait()

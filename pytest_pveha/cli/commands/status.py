@@ -77,7 +77,8 @@ def _row(site: SiteStatus, now: datetime) -> tuple[str, ...]:
     from pytest_pveha.results.overview.index import when_due
     from pytest_pveha.results.report.badges import of_run
 
-    acceptance, last_test = "unknown", "none"
+    acceptance = "unknown"
+    last_test = "none"
     if site.acceptance:
         acceptance = site.acceptance.badge.text.lower()
     if site.tested:

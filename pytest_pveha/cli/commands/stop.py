@@ -11,7 +11,8 @@ from pytest_pveha.cli.output import say
 if TYPE_CHECKING:
     from pytest_pveha.inventory import InventoryFile
 
-ASKED, NOBODY = 0, 1
+ASKED = 0
+NOBODY = 1
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

@@ -11,7 +11,8 @@ from pytest_pveha.cli.output import complain, say
 from pytest_pveha.errors import BadSignature, UsageError
 from pytest_pveha.whole_files import read_whole, rewrite
 
-STAMPED, NOT_VALID = 0, 1
+STAMPED = 0
+NOT_VALID = 1
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

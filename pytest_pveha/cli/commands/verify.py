@@ -15,7 +15,9 @@ from pytest_pveha.terms.sealed import JOURNAL, MANIFEST, RECORD
 if TYPE_CHECKING:
     from pytest_pveha.logbook.evidence.verify import Recomputation
 
-HOLDS, DOES_NOT_HOLD, CANT_TELL = 0, 1, 6
+HOLDS = 0
+DOES_NOT_HOLD = 1
+CANT_TELL = 6
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

@@ -20,7 +20,8 @@ if TYPE_CHECKING:
     from pytest_pveha.run.run import Run
     from pytest_pveha.run.user_command import UserCommand
 
-CANT_TELL, UNRECORDED = 6, 8
+CANT_TELL = 6
+UNRECORDED = 8
 COLLECTING = 120.0
 """Seconds for listing the site's tests."""
 
@@ -121,7 +122,8 @@ def _open(
     from pytest_pveha.terms.updates import UPDATE, WATCH
 
     _say("looking at the cluster")
-    reports, model = options.reports.absolute(), inventory.model
+    reports = options.reports.absolute()
+    model = inventory.model
     earlier = history(reports, model.site.name, model.cluster.name, simulated=inventory.simulated, tell=reading)
     typed = f"pveha watch {inventory.path.name}" + (f" -- {command.program} …" if command is not None else "")
     evidence = ResultFiles(inventory, reports, options.signing_key, typed)

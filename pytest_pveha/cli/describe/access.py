@@ -96,7 +96,8 @@ def first_look(access: Access, api: PveApi, clock: Clock) -> Draft:
     All certificates are known once the first one is: GET /nodes has the fingerprint of each node's (pve-manager,
     API2/Nodes.pm).
     """
-    cluster, draft = Cluster(api), Draft()
+    cluster = Cluster(api)
+    draft = Draft()
     members = cluster.membership(clock.deadline(SITE_TIMEOUT))
     name = members.cluster
     addresses = cluster.addresses(clock.deadline(SITE_TIMEOUT))
@@ -116,7 +117,9 @@ def first_look(access: Access, api: PveApi, clock: Clock) -> Draft:
     }
     with one_pass(clock):
         reached = in_parallel(usual_addresses, lambda node: search.find(node, usual_addresses[node]))
-    endpoints, fingerprints, trusts_ca = [], {}, bool(access.ca_file)
+    endpoints = []
+    fingerprints = {}
+    trusts_ca = bool(access.ca_file)
     for node in sorted(addresses, key=lambda node: (node_ids.get(node, 0), node)):
         address = reached[node]
         draft.addresses[node] = address.host

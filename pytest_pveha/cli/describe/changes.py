@@ -40,7 +40,9 @@ def _changes(
 ) -> Iterator[InventoryChange]:
     """Yield the changes below ``where``, recursively. Skip unread keys, and guesses that have a value already."""
     for key in dict.fromkeys([*before, *now]):
-        here, old, new = (*where, key), before.get(key, ABSENT), now.get(key, ABSENT)
+        here = (*where, key)
+        old = before.get(key, ABSENT)
+        new = now.get(key, ABSENT)
         if here in unread or (here in guesses and old is not ABSENT) or same(old, new):
             continue
         if isinstance(old, Mapping) and isinstance(new, Mapping):

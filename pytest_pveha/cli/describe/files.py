@@ -142,7 +142,8 @@ def _change(document: Any, change: InventoryChange, writer: YamlText, yaml: YAML
             else:
                 guests.extend(yaml.load("\n".join(writer.guest(key, change.now))))
             return
-        block, blocks = _guest(guests, change.where[1]), blocks[2:]
+        block = _guest(guests, change.where[1])
+        blocks = blocks[2:]
     else:
         block = document
     for name in blocks:

@@ -29,12 +29,15 @@ from pytest_pveha.terms.guest_id import GuestId
 PORTS = (443, 80, 8443, 8080, 5432, 3306, 1433, 6379, 389, 636, 445, 25, 993, 53, 3389, 8000, 3000, 9000)
 """Ports of usual applications, in the order of preference. Not port 22: fail2ban and OpenSSH 9.8 block addresses
 that don't log in."""
-MOST_COMMANDS, MOST_PAGES = 20, 100
+MOST_COMMANDS = 20
+MOST_PAGES = 100
 """Probes of applications that are written. Many more would slow this machine down, which looks like an outage."""
-_KNOCKING, _PINGING = 2.0, 2.0
+_KNOCKING = 2.0
+_PINGING = 2.0
 """Seconds for answers."""
 _MAC = re.compile(r"(?:[0-9a-f]{2}:){5}[0-9a-f]{2}")
-GOLD, SILVER = "gold", "silver"
+GOLD = "gold"
+SILVER = "silver"
 
 _PORTS_AT_ONCE = 256
 
@@ -234,7 +237,8 @@ def _best(nodes: str) -> str:
 
 def _open_ports(places: Iterable[Place], clock: Clock, seconds: float) -> frozenset[Place]:
     """Return the places that accept a connection within that time. Each is tried once."""
-    wanted, found = list(dict.fromkeys(places)), set[Place]()
+    wanted = list(dict.fromkeys(places))
+    found = set[Place]()
     for start in range(0, len(wanted), _PORTS_AT_ONCE):
         found |= _knock_at_once(wanted[start : start + _PORTS_AT_ONCE], clock, seconds)
     return frozenset(found)

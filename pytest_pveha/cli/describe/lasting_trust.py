@@ -25,7 +25,8 @@ from pytest_pveha.handles.wire.first_contact import verified_certificate
 from pytest_pveha.handles.wire.pve_api import PveApi, api_path
 from pytest_pveha.inventory.values import joined
 
-_CLUSTER_CA, _CUSTOM = "pve-root-ca.pem", "pveproxy-ssl.pem"
+_CLUSTER_CA = "pve-root-ca.pem"
+_CUSTOM = "pveproxy-ssl.pem"
 """Names in GET /nodes/NODE/certificates/info. The API shows the custom certificate if there is one (pve-manager 9.2.11,
 API2/Certificates.pm; pve-cluster 9.1.6, Cluster.pm)."""
 

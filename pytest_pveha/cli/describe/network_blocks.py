@@ -20,7 +20,8 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.wire.first_contact import certificate, speaks_ipmi
 from pytest_pveha.handles.wire.pve_api import api_path
 
-IPMI_PORT, REDFISH_PORT = 623, 443
+IPMI_PORT = 623
+REDFISH_PORT = 443
 IPMI_DEVICE = "/dev/ipmi0"
 """A node with a BMC has it (ipmitool(1), OPEN INTERFACE)."""
 QNETD_PORT = "5403"
@@ -120,12 +121,15 @@ def bmcs(source: Source, draft: Draft) -> None:
     subnets: set[str] = set()
     for name, node in source.nodes.items():
         with draft.reading("nodes", name, "bmc"):
-            has_bmc, has_tool = True, True
-            default_channel, trouble = "", ""
+            has_bmc = True
+            has_tool = True
+            default_channel = ""
+            trouble = ""
             try:
                 default_channel = node.command(source.deadline(), "ipmitool", "lan", "print")
             except ProtocolError as error:
-                has_bmc, has_tool = has_ipmi_device(node, source), error.status != NO_SUCH_TOOL
+                has_bmc = has_ipmi_device(node, source)
+                has_tool = error.status != NO_SUCH_TOOL
                 trouble = str(error) if has_tool else "ipmitool isn't installed there"
             channel = _best_channel(source, node, default_channel) if has_bmc and has_tool else None
             if channel is None:
@@ -188,8 +192,10 @@ def _lan_settings(source: Source, node: Node, first: str) -> Iterator[str]:
 
 def _tried(source: Source, lan: dict[str, str]) -> _Channel:
     """Find out whether the channel speaks IPMI or HTTPS with this machine."""
-    address, forwards = lan["IP Address"], source.access.forwards
-    ipmi, redfish = forwards.to(address, IPMI_PORT), forwards.to(address, REDFISH_PORT)
+    address = lan["IP Address"]
+    forwards = source.access.forwards
+    ipmi = forwards.to(address, IPMI_PORT)
+    redfish = forwards.to(address, REDFISH_PORT)
     if ipmi is not None and speaks_ipmi(*ipmi, seconds=2):
         return _Channel(lan, _address_keys(*ipmi, usual_port=IPMI_PORT), "")
     with suppress(SiteError):

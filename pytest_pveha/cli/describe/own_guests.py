@@ -12,7 +12,8 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.network.ring_cards import RingWiring, wiring
 from pytest_pveha.handles.storage.storages import PBS, Defined
 
-_FIRST, _FEWEST = 9100, 40
+_FIRST = 9100
+_FEWEST = 40
 
 
 def propose(source: Source, draft: Draft) -> None:
@@ -35,7 +36,8 @@ def propose(source: Source, draft: Draft) -> None:
             _propose_proofs(source, draft, shared, usable[0])
         # the test guests' VMIDs stay clear of those for restored copies
         low, high = draft.get("backup", "restore", "ids") or (0, 0)
-        first, restore_vmids = max(_FIRST, high + 1), range(low, high + 1)
+        first = max(_FIRST, high + 1)
+        restore_vmids = range(low, high + 1)
         count = max(_FEWEST, len(draft.get("nodes")) * len(for_vm_disks))
         draft.put("test_guests", "ids", value=free_range(source, first, count, restore_vmids), guess="free numbers")
         bridges_for_vlans = ["vmbr0"]

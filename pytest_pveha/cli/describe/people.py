@@ -142,7 +142,8 @@ def _as_vlans(text: str) -> list[int]:
         match = re.fullmatch(r"([0-9]{1,4})(?:-([0-9]{1,4}))?", part)
         if match is None:
             return []
-        first, last = int(match[1]), int(match[2] or match[1])
+        first = int(match[1])
+        last = int(match[2] or match[1])
         if first not in VLANS or last not in VLANS or first > last:
             return []
         vlans.update(range(first, last + 1))

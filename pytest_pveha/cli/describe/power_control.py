@@ -124,7 +124,8 @@ def _agent(machines: Mapping[str, Machine], person: Person) -> Blocks:
     fitting = next((AGENTS[machine.hypervisor] for machine in machines.values() if machine.hypervisor in AGENTS), ())
     examples = " or ".join(fitting or ("fence_apc_snmp", "fence_amt_ws"))
     agent = person.ask(f"Fence agent of the package fence-agents, such as {examples}", fitting[0] if fitting else "")
-    places, address = {}, ""
+    places = {}
+    address = ""
     for name, machine in machines.items():
         address = person.ask(f"Address of the device or hypervisor that switches {name}", address)
         places[name] = address, person.ask(f"Outlet or VM of {name} there (empty: none)", _plug(agent, name, machine))

@@ -36,7 +36,8 @@ _TYPES = {
 """Proxmox VE's types of storage → those that the simulator plays."""
 _ALWAYS = ("local", "local-lvm")
 """Storages that every simulated site has."""
-_GIB, _MIB = 2**30, 2**20
+_GIB = 2**30
+_MIB = 2**20
 
 
 def simulated_copy(source: Source, draft: Draft) -> dict[str, Any]:
@@ -132,7 +133,8 @@ def _storage(storage: Defined) -> dict[str, Any]:
 
 def _guest(source: Source, sid: str, storages: set[str]) -> dict[str, Any]:
     """Return the guest's entry for the simulator, with its HA settings and its first disk's simulated storage."""
-    row, resource = source.guests[sid], source.ha.resources.get(sid)
+    row = source.guests[sid]
+    resource = source.ha.resources.get(sid)
     guest: dict[str, Any] = {"id": sid, "node": row.node}
     labels = {"name": row.name, "tags": list(row.tags), "pool": row.pool}
     guest |= {key: value for key, value in labels.items() if value}

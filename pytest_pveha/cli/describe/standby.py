@@ -67,7 +67,8 @@ def propose_standby(source: Source, draft: Draft, person: Person | None) -> bool
 
 def _foreign_backups(source: Source, draft: Draft) -> dict[str, dict[str, _Found]]:
     """Return storage → guest → backup for the storages with backups of another cluster's guests, not only templates."""
-    nodes, stored = list(draft.get("nodes")), dict[str, dict[str, _Found]]()
+    nodes = list(draft.get("nodes"))
+    stored = dict[str, dict[str, _Found]]()
     for storage in source.storages.values():
         if not storage.takes_backups:
             continue

@@ -155,7 +155,8 @@ def _with_backups(source: Source) -> list[Defined]:
 
     They are sorted by how many HA guests have a recent backup there, then any backup. A backup server wins a tie.
     """
-    tested, now = set(source.tested()), source.clock.now().utc / SECOND
+    tested = set(source.tested())
+    now = source.clock.now().utc / SECOND
     online = [node for node, member in source.cluster.membership(source.deadline()).online.items() if member]
     ranks = {}
     for storage in source.storages.values():

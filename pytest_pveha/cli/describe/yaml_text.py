@@ -42,7 +42,8 @@ class YamlText:
     def entry(self, where: Where, value: Any, pad: str = "") -> list[str]:
         """Return the YAML lines of one key and its value, with its marks and notes, indented by ``pad``."""
         note = f"  # {self._marks[where]}" if where in self._marks else ""
-        key_line, one_line = f"{pad}{scalar(where[-1])}:", in_line(value)
+        key_line = f"{pad}{scalar(where[-1])}:"
+        one_line = in_line(value)
         if not isinstance(value, Mapping | list) or self._on_one_line(where, value, len(key_line) + len(one_line)):
             return [f"{key_line} {one_line}{note}{self._marks_inside(where, value)}"]
         if isinstance(value, list):

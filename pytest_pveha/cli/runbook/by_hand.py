@@ -43,7 +43,8 @@ def moves(state: ClusterState, home: str) -> Iterator[ManualMove]:
 
 def _obstacle(state: ClusterState, sid: str, home: str, node: str) -> str:
     """Return why a guest of ``home`` couldn't be started on ``node``, or an empty string if it could."""
-    hardware, replicas = state.hardware(sid), state.state.replicas(sid)
+    hardware = state.hardware(sid)
+    replicas = state.state.replicas(sid)
     if hardware is None or replicas is None or not state.storages:
         return "its disks couldn't be read"
     trouble = start_trouble(state.state, sid, home, node)

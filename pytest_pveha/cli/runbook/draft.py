@@ -59,7 +59,8 @@ def draft(inventory: InventoryFile, site: Site, past: History, signed: Signed) -
     Raises:
         SiteError: the cluster doesn't respond, or isn't whole.
     """
-    model, state = inventory.model, ClusterState(site, needs=True)
+    model = inventory.model
+    state = ClusterState(site, needs=True)
     with one_pass(site.clock):
         if not site.cluster.proxmox or state.membership.cluster != model.cluster.name:
             raise UsageError(f"{inventory.path}: no Proxmox VE cluster {model.cluster.name} answers at cluster.api")
@@ -140,7 +141,8 @@ def is_untouched(content: bytes) -> bool:
 
 def _latest_start(forecast: WhatIf, master_fenced: tuple[float, float]) -> float:
     """Return the most seconds that HA may take to start a guest again, after any failure."""
-    (_, fenced), (_, started) = master_fenced, ha_timers.STARTED
+    (_, fenced) = master_fenced
+    (_, started) = ha_timers.STARTED
     ends = [fenced + started, ha_timers.RECOVERED]
     for row in forecast.rows:
         ends += [latest for _, latest in (guest.starts for guest in row.guests if guest.starts)]

@@ -54,8 +54,10 @@ def restores(site: Site, model: Inventory) -> list[PrintedStep]:
             vmid = next(free_vmids)
         taken.add(vmid)
         # ``tied`` has its settings that name devices or folders of the first site
-        command, tied = _command(takeover, step, vmid), tuple(ties(step.settings))
-        responds, check = can_respond(step.sid, step.settings), takeover.terms.of(step.sid).command
+        command = _command(takeover, step, vmid)
+        tied = tuple(ties(step.settings))
+        responds = can_respond(step.sid, step.settings)
+        check = takeover.terms.of(step.sid).command
         printed.append(PrintedStep(step, name, command, is_renumbered, tied, responds, check[0] if check else ""))
     return printed
 

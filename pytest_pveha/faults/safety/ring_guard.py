@@ -116,12 +116,14 @@ class RingGuard:
                 silent[name] = reading
                 self._tolerate(name, reading)
                 continue
-            previous, self._last[name] = self._last.get(name), reading
+            previous = self._last.get(name)
+            self._last[name] = reading
             if previous is not None:
                 line = self._line(name, previous, reading)
                 line.write_to(self._observer.write)
                 findings += self._dangers(line, reading)
-        silent_twice, self._silent = sorted(self._silent & silent.keys()), set(silent)
+        silent_twice = sorted(self._silent & silent.keys())
+        self._silent = set(silent)
         if self._stops and findings:  # ``_stops``: corosync is meant to tolerate the fault
             raise harm_seen(*findings)
         if self._stops and silent_twice:

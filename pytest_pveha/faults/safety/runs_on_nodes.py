@@ -135,7 +135,8 @@ def ask_to_stop(site: Site, run: str, why: str) -> list[str]:
     """
     if not _RUN_ID.fullmatch(run):
         raise SiteError(f"the cluster's lock names run {run!r}, which is no run of ours; look at it on a node")
-    asked, errors = [], []
+    asked = []
+    errors = []
     for node in site.nodes:
         try:
             node.disk.write(f"{STORE}/{run}/{STOP}", f"{why}\n", site.clock.deadline(ACT))

@@ -120,7 +120,8 @@ class Sentinel:
 
     def __init__(self, site: Site, stop_asked: Callable[[], str | None], tolerate: Tolerate) -> None:
         self.site = site
-        self._stop_asked, self._tolerate = stop_asked, tolerate
+        self._stop_asked = stop_asked
+        self._tolerate = tolerate
         self._standing: list[StandingFault] = []
         self._forget()
 
@@ -328,7 +329,8 @@ class Sentinel:
         Once isn't enough, because a guest that is being moved may be missing on both nodes. Does nothing if a node's
         process table can't be read. A guest that runs but doesn't answer us is no harm: maybe our own way to it is cut.
         """
-        missed_before, self._missed = self._missed, set()
+        missed_before = self._missed
+        self._missed = set()
         # in a split whose loser the cluster chooses (``sides``), we don't know which nodes remain
         if not guests or any(reach.sides for reach in self.active_faults):
             return

@@ -31,7 +31,8 @@ from pytest_pveha.terms.system import identity_of
 KEYS = "/etc/pve/priv/storage"
 """PVE stores the keys of encrypted backups here, as ``STORAGE.enc``."""
 
-WRONG_KEY, NOT_OWNER = "wrong key - ", "backup owner check failed"
+WRONG_KEY = "wrong key - "
+NOT_OWNER = "backup owner check failed"
 """Words of the errors with which a backup can't be opened (seen with Proxmox Backup Server 4.1.1)."""
 
 LOCKED = re.compile(r"locked by another operation|unable to acquire (?:shared )?(?:snapshot )?lock")
@@ -113,12 +114,14 @@ class Contents:
         uid, uid_since = identity(guest.get("meta", ""))
         if saved_uid and uid and (saved_uid == uid or uid_since < self.taken):
             return saved_uid != uid
-        saved_marks, present_marks = _marks(self.settings), _marks(guest)
+        saved_marks = _marks(self.settings)
+        present_marks = _marks(guest)
         return bool(saved_marks and present_marks) and saved_marks.isdisjoint(present_marks)
 
     def is_of_another_site(self, guest: Mapping[str, str]) -> bool:
         """Like ``is_of_another``, but other MAC addresses suffice: two sites often use the same numbers and names."""
-        theirs, ours = addresses(self.settings), addresses(guest)
+        theirs = addresses(self.settings)
+        ours = addresses(guest)
         return self.is_of_another(guest) or (bool(theirs and ours) and theirs.isdisjoint(ours))
 
 
@@ -274,7 +277,8 @@ class Backups:
 
         AuthRefused if the list is empty and our token might not see them.
         """
-        path, number = api_path("nodes", node, "storage", storage, "content"), GuestId.of(sid).number
+        path = api_path("nodes", node, "storage", storage, "content")
+        number = GuestId.of(sid).number
         rows = some_rows(self._api.get(path, deadline=deadline, vmid=number).value, f"GET {path}")
         guest_rows = [row for row in rows if row.count("vmid", 0) == int(number)]
         sizes = {row.word("volid"): row.count("size", 0) for row in guest_rows if row.values.get("content") != "backup"}

@@ -111,11 +111,13 @@ def leaks(node: Node, network: ClosedBridges, node_links: Mapping[str, JsonObjec
     Only the copies' NICs may be on them, and the node must take no packets from them. Empty means that this holds.
     Pass ``node_links`` only if you have just read them.
     """
-    node_links, bridges = node_links or links(node), sorted(network.names.values())
+    node_links = node_links or links(node)
+    bridges = sorted(network.names.values())
     numbers = {GuestId.of(sid).number for sid in network.copies}
     reasons = [f"bridge {name} is missing" for name in bridges if name not in node_links]
     for name, link in node_links.items():
-        port, master = _PORT.fullmatch(name), link.word("master", "")
+        port = _PORT.fullmatch(name)
+        master = link.word("master", "")
         is_of_a_copy = port is not None and port["number"] in numbers
         if name in bridges:
             reasons += _flaws(name, link)
@@ -128,7 +130,8 @@ def leaks(node: Node, network: ClosedBridges, node_links: Mapping[str, JsonObjec
 
 def unplugged(node: Node, sid: str, nics: Collection[str], network: ClosedBridges) -> list[str]:
     """Return those of a running copy's NICs that the kernel doesn't show on a closed bridge."""
-    node_links, missing = links(node), []
+    node_links = links(node)
+    missing = []
     for key in nics:
         port = node_links.get(port_of(sid, key))
         if port is None or port.word("master", "") not in network.names.values():

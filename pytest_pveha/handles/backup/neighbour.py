@@ -67,7 +67,8 @@ def start(
     """
     known = {port: address for port, address in leases.items() if address}
     addresses = sorted(set(filter(_is_ipv4, [*hosts, *known.values()])))
-    bridges, nearby = sorted(network.names.values()), sorted(_own_networks(node_links or links(node)))
+    bridges = sorted(network.names.values())
+    nearby = sorted(_own_networks(node_links or links(node)))
     (copy,) = network.copies
     job = {"copy": copy, "nics": list(leases), "addresses": addresses, "leases": known, "nearby": nearby}
     PROGRAM.start(node, deadline, bridges=bridges, **job)

@@ -93,7 +93,8 @@ class Pbs:
         Without Datastore.Audit the server lists only our token's own. Backups of hosts, and manual ones with a name
         instead of a number, are left out, as in PVE (PBSPlugin.pm). So are unfinished ones, which have no size.
         """
-        path, params = self._path("snapshots"), {"ns": self.namespace} if self.namespace else {}
+        path = self._path("snapshots")
+        params = {"ns": self.namespace} if self.namespace else {}
         if sid is not None:
             kind, number = GuestId.of(sid)
             params |= {"backup-type": kind, "backup-id": number}

@@ -125,7 +125,8 @@ class RestoredGuests:
 
         By default only ours. Healing may use another token than the run did, and then names the run's ``user``.
         """
-        path, number = api_path("nodes", node, "tasks"), GuestId.of(sid).number
+        path = api_path("nodes", node, "tasks")
+        number = GuestId.of(sid).number
         wanted: dict[str, Any] = {"vmid": number, "since": int(since), "source": "all", "limit": 50}
         rows = some_rows(self._api.get(path, deadline=deadline, **wanted).value, f"GET {path}")
         tasks = [_task(row) for row in rows if row.word("upid").endswith(_end_of_upid(sid, user or self.user))]
@@ -152,7 +153,8 @@ class RestoredGuests:
         *, live: bool = False,
     ) -> str:  # fmt: skip
         """Start a restore to that number, and return the task's id. Without ``force`` it can't overwrite a guest."""
-        number, vm = GuestId.of(sid).number, GuestId.of(sid).is_vm
+        number = GuestId.of(sid).number
+        vm = GuestId.of(sid).is_vm
         path = api_path("nodes", node, "qemu" if vm else "lxc")
         params: dict[str, Any] = {"vmid": number, "storage": storage, "start": live, **settings}
         # with ``unique``, a container gets the backup's NICs instead of ours, links up (pve-container 6.1.10,
@@ -214,7 +216,8 @@ def dead_man(sid: str, node: str, tag: str, user: str, since: int) -> tuple[Shel
     tag. While the restore runs, or if the copy can't be destroyed yet, they restart the undo timer and end the script.
     Volumes that a killed restore left stay for ``pveha heal``.
     """
-    number, tool = GuestId.of(sid).number, _tool(sid)
+    number = GuestId.of(sid).number
+    tool = _tool(sid)
     conf = config_file(sid, node)
 
     def is_listed(source: str) -> ShellLine:

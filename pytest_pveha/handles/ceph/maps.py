@@ -15,7 +15,8 @@ from pytest_pveha.handles.json_reply import JsonObject
 
 NONE = 0x7FFFFFFF
 """Stands for a missing OSD in CRUSH's results (CRUSH_ITEM_NONE)."""
-_REPLICATED, _ERASURE = 1, 3
+_REPLICATED = 1
+_ERASURE = 3
 _DEEPEST = 16
 """Deepest nesting of buckets; more means a loop."""
 
@@ -134,7 +135,8 @@ class CrushRule:
 
     def parts(self, size: int) -> tuple[tuple[Take, int], ...]:
         """Return each part with the number of copies that it places, in order."""
-        parts, left = [], size
+        parts = []
+        left = size
         for take in self.takes:
             parts.append((take, min(left, take.copies(size))))
             left -= parts[-1][1]
@@ -223,7 +225,8 @@ def _pool(row: JsonObject, profiles: Mapping[str, JsonObject]) -> Pool:
         needed = profiles[name].count("k")
     elif row.count("type") != _REPLICATED:
         raise ProtocolError(f"{row.where}: pools of type {row.count('type')} are not supported")
-    size, min_size = row.count("size"), row.count("min_size")
+    size = row.count("size")
+    min_size = row.count("min_size")
     if not 0 < min_size <= size:
         raise ProtocolError(f"{row.where}: min_size {min_size} and size {size} contradict each other")
     return Pool(

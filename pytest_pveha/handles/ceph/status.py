@@ -108,7 +108,8 @@ def status_of(body: JsonObject) -> CephStatus:
     if "osdmap" in osdmap.values:
         osdmap = osdmap.part("osdmap", needed=True)
     pgmap = body.part("pgmap", needed=True)
-    states, managers = pgmap.rows("pgs_by_state"), body.part("mgrmap")
+    states = pgmap.rows("pgs_by_state")
+    managers = body.part("mgrmap")
     checks = dict(health.part("checks").parts())
     return CephStatus(
         health=health.word("status"),

@@ -32,7 +32,8 @@ def read_agent_lock(member: Node, of: str) -> AgentLock | None:
     """
     renewal = whatever_printed("stat", "-c", "%Y", f"/etc/pve/priv/lock/ha_agent_{of}_lock")
     answers = member.ask_all(None, renewal, _PMXCFS_AGE)
-    renewed, ages = answers.of(renewal).strip(), answers.of(_PMXCFS_AGE).split()
+    renewed = answers.of(renewal).strip()
+    ages = answers.of(_PMXCFS_AGE).split()
     if not renewed:
         return None
     if not ages or not all(word.isdecimal() for word in (renewed, *ages)):

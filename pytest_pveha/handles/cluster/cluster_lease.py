@@ -58,7 +58,9 @@ class ClusterLease:
     def __init__(self, nodes: Nodes, clock: Clock, run: str, host: str, pid: int, folder: str = FOLDER) -> None:
         self._nodes = nodes
         self._clock = clock
-        self._run, self._host, self._pid = run, host, pid
+        self._run = run
+        self._host = host
+        self._pid = pid
         self._folder = folder
         self._may_be_ours = False
         """Whether the directory may be ours although its creation wasn't confirmed."""

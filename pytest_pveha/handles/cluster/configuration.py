@@ -35,8 +35,10 @@ _FILES = printed(
     "--exclude-dir=priv", "--exclude-dir=ha", "", _ROOT,
 )  # fmt: skip
 """HA's own files are left out: ``settings`` compares them. So are keys and passwords."""
-_OWN_COROSYNC, _CLUSTER_COROSYNC = printed("sha256sum", COROSYNC), printed("sha256sum", f"{_ROOT}/corosync.conf")
-_FSTAB, _MOUNTS = printed("cat", "/etc/fstab"), printed("cat", "/proc/mounts")
+_OWN_COROSYNC = printed("sha256sum", COROSYNC)
+_CLUSTER_COROSYNC = printed("sha256sum", f"{_ROOT}/corosync.conf")
+_FSTAB = printed("cat", "/etc/fstab")
+_MOUNTS = printed("cat", "/proc/mounts")
 _UNIT_FILES = printed("systemctl", "list-unit-files", "--no-legend", "--plain")
 _UNITS = printed("systemctl", "list-units", "--no-legend", "--plain")
 
@@ -74,7 +76,8 @@ _CLUSTER_LOG = printed("cat", f"{_ROOT}/.clusterlog")
 """The last 50 messages of all nodes. They outlive a node whose own journal wasn't on its disk yet."""
 _SET = re.compile(r"update VM ([0-9]+): (.*)")
 _OPTIONS = re.compile(r"(?:^| )-(?:(?:delete|revert) ([\w,]+)|(\w+))")
-_EARLIEST, _LATEST = -2.0, 32.0
+_EARLIEST = -2.0
+_LATEST = 32.0
 """Seconds from a request's line in the cluster's log to its line in the access log. The first is written when the work
 begins, the second with the reply, which waits for it for at most 30 s (``background_delay``).
 Both count whole seconds."""
@@ -151,7 +154,8 @@ def network_of_next_boot(node: Node) -> str:
 
     The boot moves a pending file into its place (pve-manager 9, services/pvenetcommit.service).
     """
-    pending, present = whatever_printed("cat", f"{NETWORK}.new"), _TEXTS[NETWORK]
+    pending = whatever_printed("cat", f"{NETWORK}.new")
+    present = _TEXTS[NETWORK]
     answers = node.ask_all(None, pending, present)
     return digested({NETWORK: _without_comments(answers.of(pending) or answers.of(present))})[NETWORK]
 

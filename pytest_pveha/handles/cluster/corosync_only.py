@@ -58,7 +58,8 @@ class BareCluster(Cluster):
 
     def __init__(self, nodes: Nodes, api: NoApi, clock: Clock) -> None:
         super().__init__(api, nodes)
-        self._nodes, self._clock = nodes, clock
+        self._nodes = nodes
+        self._clock = clock
 
     @property
     def endpoints(self) -> tuple[str, ...]:

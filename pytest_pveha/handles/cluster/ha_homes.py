@@ -91,7 +91,8 @@ def rightful(rules: Rules, online: Iterable[str]) -> dict[str, frozenset[str]]:
     that also has a resource affinity may be on any node of its rule, because it may have made way for others. Source:
     PVE Administration Guide, "Node Affinity Rules", "Resource Affinity Rules" and "Groups".
     """
-    online_nodes, allowed = frozenset(online), {}
+    online_nodes = frozenset(online)
+    allowed = {}
     with_affinity = {sid for _, sids in company(rules) for sid in sids}  # services with a resource affinity
     for sid, nodes, strict in _node_bindings(rules):
         ranked = {name: priority for name, priority in _priorities(nodes).items() if name in online_nodes}

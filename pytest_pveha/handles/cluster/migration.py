@@ -129,7 +129,8 @@ def refusals_and_forwarding(
 
     ``ways`` maps each other node to its address, and to whether /etc/pve has a file with its host keys.
     """
-    logins, sshd_queries = [], []
+    logins = []
+    sshd_queries = []
     for other, (address_there, by_file) in ways.items():
         logins.append(_login(other, address_there, by_file=by_file))
         connection = f"user=root,host={address_there},addr={address_there},laddr={own_address},lport=22"

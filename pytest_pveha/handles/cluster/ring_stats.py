@@ -120,7 +120,8 @@ class Stats:
         known = sorted(self.links.keys() & before.links.keys())
         # links that have sent data since
         busy = {key for key in known if self.links[key].data > before.links[key].data}
-        busy_peers, busy_numbers = {peer for peer, _ in busy}, {number for _, number in busy}
+        busy_peers = {peer for peer, _ in busy}
+        busy_numbers = {number for _, number in busy}
         # a peer to which nothing was sent would have been reached over the same link numbers as the others
         standing_by = {(peer, number) for peer, number in known if peer not in busy_peers and number in busy_numbers}
         return sorted(busy | standing_by)

@@ -47,7 +47,8 @@ def longest_interval(api: PveApi, schedule: str, deadline: Callable[[], Deadline
     # the API lists a schedule's next runs; we ask it about the days and about the times of a day separately
     parts = _EVENT.fullmatch(schedule.strip().removesuffix("UTC").strip())
     assert parts is not None
-    days, times = parts["days"].strip(), ":".join(parts["times"].split(":")[:2])
+    days = parts["days"].strip()
+    times = ":".join(parts["times"].split(":")[:2])
     runs_of_a_day = [0]  # a schedule without times runs once on each of its days
     if times:
         # the node's own midnight on a day without a clock change, because schedules are in its time zone

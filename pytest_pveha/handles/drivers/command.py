@@ -54,7 +54,8 @@ class Command(PduDriver):
         commands = {"off": self.off, "on": self.on}
         if self.status:
             commands["status"] = self.status
-        from_nodes, login_variables = None, []
+        from_nodes = None
+        login_variables = []
         if (block := self.from_nodes) is not None:
             from_nodes = FromNodes(block.on, block.status, place.login_file(block.secret), block.off or ())
             if block.secret is not None and block.secret.kind == "env":

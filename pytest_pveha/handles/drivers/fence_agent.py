@@ -185,7 +185,8 @@ class AgentPower(PowerOnly):
         """Return whether the machine has power. With several outlets, it has if any of them is on."""
         self._check_metadata(deadline)
         asked = self._clock.now()
-        powered, errors = [], []
+        powered = []
+        errors = []
         # one call of the agent for each outlet; ``head`` has its input lines action= and plug=
         for plug, head in zip(self._plugs or [""], self._input_heads("status"), strict=True):
             try:
@@ -210,7 +211,8 @@ class AgentPower(PowerOnly):
         if command != "on":  # this check may raise, and must never prevent a power-on
             self._check_metadata(deadline)
         # each ``input_head`` is one call of the agent; a reboot of several outlets is all off, then all on
-        action, errors = _ACTIONS[command], list[SiteError]()
+        action = _ACTIONS[command]
+        errors = list[SiteError]()
         for input_head in self._input_heads(action):  # one dead outlet must not keep the others off
             # a machine boots on one of its outlets, so nobody would notice one that stays off after a reset
             tries = TRIES if action == "reboot" and input_head.startswith("action=on\n") else 1

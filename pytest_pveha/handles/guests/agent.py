@@ -340,7 +340,8 @@ class Container:
         return self._nodes[self.node].ssh.run(line, deadline=deadline, reads=True).exit_status == 0
 
     def _result(self, result: CommandResult) -> ProgramResult:
-        out, err = result.stdout.decode(errors="replace"), result.stderr.decode(errors="replace")
+        out = result.stdout.decode(errors="replace")
+        err = result.stderr.decode(errors="replace")
         if result.exit_status != 0 and _NO_INIT in err:
             raise AgentAway(f"node {self.node}: {self.sid} is not running there")
         return ProgramResult(result.exit_status, out, err, result.asked_at, result.answered_at)

@@ -231,7 +231,8 @@ def _drive(key: str, value: str) -> Drive | None:
     """Return the drive that this setting describes; None for an empty CD drive, and for other settings."""
     if not _DRIVE.fullmatch(key):
         return None
-    volume, options = main_value(value, "file", "volume"), options_of(value)
+    volume = main_value(value, "file", "volume")
+    options = options_of(value)
     if volume in ("none", "cdrom"):
         return None
     storage = "" if volume.startswith("/") else volume.partition(":")[0]
@@ -261,7 +262,9 @@ def _drive(key: str, value: str) -> Drive | None:
 def _parsed(settings: tuple[tuple[str, str], ...], raw: tuple[tuple[str, str], ...]) -> Hardware:
     """Parse a guest's settings and its ``raw`` lines for LXC. Both are tuples so that the result can be cached."""
     config = dict(settings)
-    drives, devices, mapped = [], [], set[tuple[str, str]]()
+    drives = []
+    devices = []
+    mapped = set[tuple[str, str]]()
     for key, value in sorted(config.items()):
         if mapping := _mapping(key, value):
             mapped.add(mapping)
@@ -374,7 +377,9 @@ def _container_settings(config: Mapping[str, str]) -> dict[str, str]:
 
 def _vm_settings(config: Mapping[str, str]) -> dict[str, str]:
     """Return the ``boot_settings`` that only VMs have, by display name. A feature that is off is empty or missing."""
-    parsed, disk, args = hardware(config), boot_disk(config), config.get("args", "")
+    parsed = hardware(config)
+    disk = boot_disk(config)
+    args = config.get("args", "")
     is_uefi = config.get("bios") == "ovmf"
     features = {
         "Secure Boot": is_uefi and option(config, "efidisk0", "pre-enrolled-keys", "0") not in _OFF,

@@ -206,7 +206,8 @@ def _of_lxc(key: str, value: str, hooks: str) -> Iterator[HostPath]:
     """
     if key == "lxc.mount.entry":  # as in fstab(5): source, target, type, options
         source, _, _, options = [*value.split(), "", "", "", ""][:4]
-        source, mount_options = source.replace(r"\040", " "), set(options.split(","))
+        source = source.replace(r"\040", " ")
+        mount_options = set(options.split(","))
         is_bound = bool(mount_options & {"bind", "rbind"})
         has_data = is_bound and "ro" not in mount_options and holds_data(source)
         is_optional = "optional" in mount_options

@@ -131,7 +131,8 @@ def _described(name: str, state: State, block: str, of_jobs: Collection[str]) ->
 
 
 def _starts(name: str, values: Mapping[str, str], of_jobs: Collection[str], *, is_enabled: bool) -> Starts:
-    is_static, triggers = values.get("UnitFileState") == "static", values.get("TriggeredBy", "").split()
+    is_static = values.get("UnitFileState") == "static"
+    triggers = values.get("TriggeredBy", "").split()
     if _OF_LOGINS.fullmatch(name) or values.get("Slice", "").startswith("user"):
         return Starts.FOR_A_WHILE
     if not name.endswith(".service") and (is_static or values.get("Transient") == "yes"):  # another unit's helper
@@ -150,11 +151,13 @@ def windows_services(inside: Inside, deadline: Deadline) -> WindowsServices:
     output = output_of(inside, deadline, "powershell", "-NoProfile", "-Command", _SCRIPT)
     rows = [line.strip().split("|") for line in output.splitlines()]
     in_sessions = {row[-1] for row in rows if row[0] == "session"}
-    units, owners = {}, {}
+    units = {}
+    owners = {}
     for row in rows:
         match row:
             case ["service", name, state, mode, pid, trigger, origin]:
-                has_trigger, is_of_windows = trigger == "True", origin == "True"
+                has_trigger = trigger == "True"
+                is_of_windows = origin == "True"
                 if pid in in_sessions or (is_of_windows and _OF_A_USER.fullmatch(name)):
                     starts = Starts.FOR_A_WHILE
                 else:

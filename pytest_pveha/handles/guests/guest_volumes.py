@@ -76,7 +76,8 @@ def has_pending(text: str) -> bool:
 
 def parse(text: str) -> list[ConfiguredVolume]:
     """Return every volume in the text of a configuration file. Empty CD drives are left out."""
-    section, volumes = "", []
+    section = ""
+    volumes = []
     for line in text.splitlines():
         if header := _SECTION.fullmatch(line.strip()):
             section = header[1]

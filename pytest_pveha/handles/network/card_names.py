@@ -33,7 +33,8 @@ _FOLDERS = ("/usr/local/lib/systemd/network", "/run/systemd/network", "/etc/syst
 """Where a site names its NICs. A file hides one of the same name in an earlier folder."""
 _DEFAULT = "99-default.link"
 _DEFAULT_POLICY = ("onboard", "slot", "path")
-_NETWORK, _LINKS = printed("cat", NETWORK), printed("ip", "-o", "link", "show")
+_NETWORK = printed("cat", NETWORK)
+_LINKS = printed("ip", "-o", "link", "show")
 _VIRTUAL = whatever_printed("ls", "/sys/devices/virtual/net")
 _OWN_FILES = lines_below(*_FOLDERS)
 _BOOTED = whatever_printed("cat", "/proc/cmdline")
@@ -200,7 +201,8 @@ def pins(files: Mapping[str, str]) -> list[NamingRule]:
     path_by_name: dict[str, str] = {}
     for folder in _FOLDERS:  # a file hides one of the same name in an earlier folder
         path_by_name |= {posixpath.basename(path): path for path in files if posixpath.dirname(path) == folder}
-    rules, links = [], []
+    rules = []
+    links = []
     for _, path in sorted(path_by_name.items()):
         # drop comments, and join continued lines
         text = re.sub(r"(?m)^\s*[#;].*", "", files[path]).replace("\\\n", " ")
@@ -222,7 +224,8 @@ def _nics(text: str) -> Iterator[NodeNic]:
     for line in text.split("\n"):
         if (link := _LINK.match(line)) and not _NO_NIC.fullmatch(link[1]):
             address = _PERMANENT.search(line) or _OF_LINK.search(line)
-            altnames, master = tuple(_OTHER_NAME.findall(line)), "".join(_MASTER.findall(line))
+            altnames = tuple(_OTHER_NAME.findall(line))
+            master = "".join(_MASTER.findall(line))
             yield NodeNic(link[1], address[1] if address else "", "permaddr" in line, altnames, master)
 
 

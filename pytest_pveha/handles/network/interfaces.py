@@ -46,7 +46,8 @@ def by_file(output: str) -> dict[str, str]:
 
 def with_sourced(node: Node, interfaces: str, deadline: Deadline) -> str:
     """Return the text of /etc/network/interfaces, followed by the files that it or one of them sources."""
-    files, to_scan = {NETWORK: interfaces}, [NETWORK]
+    files = {NETWORK: interfaces}
+    to_scan = [NETWORK]
     for path in to_scan:  # the list grows by each sourced file
         # ``directory`` is empty for ``source``, and set for ``source-directory``
         for directory, named in _SOURCE.findall(files[path]):
@@ -115,7 +116,9 @@ def _needed_links(stanzas: _Stanzas) -> dict[str, str]:
     needed: dict[str, str] = {}
     started = list(stanzas.started)
     for iface in started:  # the list grows: an interface's ports are started too, and may have ports
-        options, base = stanzas.options.get(iface, {}), _base_link(iface)  # the base of eno1.30 is eno1
+        # the base of eno1.30 is eno1
+        options = stanzas.options.get(iface, {})
+        base = _base_link(iface)
         if "address" in options or {"static", "dhcp"}.intersection(options.get("iface", ())):
             needed.setdefault(base, "its own address" if base == iface else iface)
         for option in _MASTERS:  # options that name the bond or bridge above this link

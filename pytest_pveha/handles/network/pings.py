@@ -31,7 +31,8 @@ def answered(node: Node, pings: Iterable[Ping], deadline: Deadline) -> dict[Ping
     Raises:
         SiteError: the node can't be asked, or can't ping.
     """
-    wanted, senders = sorted(set(pings)), dict[Ping, str]()
+    wanted = sorted(set(pings))
+    senders = dict[Ping, str]()
     for first in range(0, len(wanted), AT_ONCE):
         senders |= _ask(node, wanted[first : first + AT_ONCE], deadline)
     return {ping: sender for ping, sender in senders.items() if sender}

@@ -21,7 +21,8 @@ _ON_A_LINK = frozenset({"vlan", "macvlan", "ipvlan", "macsec"})
 _SDN_UPLINK = "ln_"
 """How the port begins that joins a VNet to its VLAN, unless the zone's bridge is VLAN aware. It is one end of a veth
 pair, or a port of Open vSwitch (pve-network, Zones/VlanPlugin.pm and QinQPlugin.pm)."""
-_SDN_PEER, _QINQ_ZONE = "pr_", "z_"
+_SDN_PEER = "pr_"
+_QINQ_ZONE = "z_"
 """How the other end begins, and the bridge of a QinQ zone. There an untagged VNet has that other end as its port."""
 _USUAL_BRIDGE = re.compile(r"vmbr\d+")
 
@@ -168,11 +169,13 @@ class RingWiring:
 
     def _below(self, name: str) -> list[str]:
         """Return the links directly below: a VLAN's parent, an SDN uplink's bridge, or a bond's or bridge's ports."""
-        row, kind = self.links.get(name, {}), self.kind(name)
+        row = self.links.get(name, {})
+        kind = self.kind(name)
         if kind in _ON_A_LINK or (kind == "ipoib" and row.get("link")):
             return [str(row.get("link") or "")]
         if kind == "veth" and name.startswith((_SDN_UPLINK, _SDN_PEER)):
-            own, joined = row.get("master"), self.links.get(str(row.get("link")), {}).get("master")
+            own = row.get("master")
+            joined = self.links.get(str(row.get("link")), {}).get("master")
             zone = _QINQ_ZONE + name.partition("_")[2]
             leads_down = own != zone if name.startswith(_SDN_UPLINK) else joined == zone
             return [str(joined)] if leads_down and joined and joined != own else []

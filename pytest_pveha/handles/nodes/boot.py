@@ -23,8 +23,10 @@ from pytest_pveha.handles.storage.storages import mounts
 NETWORK = "/etc/network/interfaces"
 _DISK = re.compile(r"/dev/|(?:UUID|LABEL|PARTUUID|PARTLABEL)=")
 _NOT_WAITED_FOR = frozenset({"noauto", "nofail", "_netdev", "x-systemd.automount"})
-_CHANGE, _SAME = succeeds("test", "-e", f"{NETWORK}.new"), succeeds("cmp", "-s", f"{NETWORK}.new", NETWORK)
-_FSTAB, _MOUNTS = printed("cat", "/etc/fstab"), printed("cat", "/proc/mounts")
+_CHANGE = succeeds("test", "-e", f"{NETWORK}.new")
+_SAME = succeeds("cmp", "-s", f"{NETWORK}.new", NETWORK)
+_FSTAB = printed("cat", "/etc/fstab")
+_MOUNTS = printed("cat", "/proc/mounts")
 _CRYPTTAB = whatever_printed("cat", "/etc/crypttab")
 _ZFS_IS_LOADED = succeeds("test", "-d", "/proc/spl/kstat/zfs")
 """Asking ``zpool`` would load it."""
@@ -39,8 +41,10 @@ _UNIT = re.compile(r"([^\s/]+\.[a-z]+)/[a-z-]+")
 _POOL = re.compile(r"^(\S[^\n]*):$", re.MULTILINE)
 """How ``zdb -C`` begins a pool."""
 _KERNEL = re.compile(r"^vmlinuz-(\S+)$", re.MULTILINE)
-_NEXT, _PIN = "/etc/kernel/next-boot-pin", "/etc/kernel/proxmox-boot-pin"
-_RUNNING, _INSTALLED = printed("uname", "-r"), printed("ls", "/boot")
+_NEXT = "/etc/kernel/next-boot-pin"
+_PIN = "/etc/kernel/proxmox-boot-pin"
+_RUNNING = printed("uname", "-r")
+_INSTALLED = printed("ls", "/boot")
 _SYSTEM_CLOCK = printed("date", "+%s %z")
 _HARDWARE_CLOCK = printed("cat", "/sys/class/rtc/rtc0/since_epoch")
 

@@ -10,7 +10,8 @@ from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.guests.guest_paths import exists
 from pytest_pveha.handles.node import Node
 
-SMALL, LARGE = 2, 1024
+SMALL = 2
+LARGE = 1024
 """The sizes of huge pages, in MiB."""
 
 

@@ -24,7 +24,9 @@ LASTING = "changes"
 
 _BOOT_DATA = re.compile(r"^Boot parameter data: ((?:[0-9A-Fa-f]{2}){2,8})\s*$", re.MULTILINE)
 
-UNIT, TABLE, RULE = "unit ", "nft table ", "iptables "
+UNIT = "unit "
+TABLE = "nft table "
+RULE = "iptables "
 
 _TABLES = printed("nft", "list", "tables")
 _RULES = printed("iptables", "-S")

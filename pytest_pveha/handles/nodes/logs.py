@@ -28,7 +28,8 @@ _HIDDEN = "not seeing messages from other users and the system"
 _JOURNALCTL = ("journalctl", "-o", "short-unix", "--no-pager")
 OURS = "pytest-pveha"
 """The identifier of our own lines."""
-_IN_MEMORY, _SETTINGS = "/run/log/journal", "/etc/systemd/journald.conf"
+_IN_MEMORY = "/run/log/journal"
+_SETTINGS = "/etc/systemd/journald.conf"
 _MACHINE_ID = re.compile(r"[0-9a-f]{32}")
 _CURSOR = re.compile(r"-- cursor: (\S+)$")
 CHANGING = re.compile(r"\b0x[0-9a-f]+\b|\b[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b|\b[0-9a-f]{12,}\b|\d+", re.I)
@@ -100,7 +101,8 @@ def read_and_mark(node: Node, text: str, deadline: Deadline, begin: float | Mark
         raise ProtocolError(f"the journal of {node.name} lost what was written before the fault: {why}")
     # the node wrote the marker between our question and its answer, which shows how far its clock is ahead of ours
     written_at = lines[marker_index[text]].at
-    asked, answered = result.asked_at.utc / SECOND, result.answered_at.utc / SECOND
+    asked = result.asked_at.utc / SECOND
+    answered = result.answered_at.utc / SECOND
     ahead = ClockOffset(written_at - (asked + answered) / 2, (answered - asked) / 2 + 0.001)
     earlier_lines = [line for line in lines[: marker_index[text]] if line.unit != OURS]
     return earlier_lines, Marker(text, cursor, written_at, ahead)

@@ -97,7 +97,8 @@ def needed_features(cpu: str) -> frozenset[str]:
 
     These are the flags that it switches on, and those of its type if we know that type.
     """
-    kind, wanted = cpu.partition(",")[0].removeprefix("cputype="), _flags(cpu, "+")
+    kind = cpu.partition(",")[0].removeprefix("cputype=")
+    wanted = _flags(cpu, "+")
     if kind in LEVELS:  # PVE's own types, such as x86-64-v3
         return LEVELS[kind] | wanted
     variant = _VARIANT.fullmatch(kind.replace("Icelake-Client", "Icelake-Server"))

@@ -10,7 +10,8 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.shell_reading import printed, whatever_printed
 
-STARTING, STOPPING = "starting", "stopping"
+STARTING = "starting"
+STOPPING = "stopping"
 """The system's boot isn't over; it is shutting down (systemctl(1), is-system-running)."""
 
 SCHEDULED = "/run/systemd/shutdown/scheduled"
@@ -31,7 +32,8 @@ def state(node: Node, deadline: Deadline | None = None) -> str:
 
 def until_shutdown(node: Node) -> int | None:
     """Return the seconds until the node's scheduled reboot or power-off; None if it has none. Raises SiteError."""
-    schedule, clock = whatever_printed("cat", SCHEDULED), printed("date", "+%s")
+    schedule = whatever_printed("cat", SCHEDULED)
+    clock = printed("date", "+%s")
     replies = node.ask_all(None, schedule, clock)
     due = re.search(r"^USEC=(\d+)$", replies.of(schedule), re.MULTILINE)
     if due is None:

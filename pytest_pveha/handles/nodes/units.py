@@ -226,7 +226,8 @@ class Units:
 
         Raises ProtocolError if the timer is still active.
         """
-        timer, service = f"{tag}.timer", f"{tag}.service"
+        timer = f"{tag}.timer"
+        service = f"{tag}.service"
         self._ask(deadline, quote("systemctl", "stop", timer, service))  # ``_ask`` ignores the exit status
         files = self._disk.names(FOLDER, deadline)
         if timer in files:

@@ -13,7 +13,9 @@ import time
 from pathlib import Path
 from typing import Any
 
-SECOND, WINDOW, OBJECT = 10**9, 5, 4 << 20
+SECOND = 10**9
+WINDOW = 5
+OBJECT = 4 << 20
 now = time.monotonic_ns
 
 
@@ -145,7 +147,8 @@ if __name__ == "__main__":
             started: int = now()
             due: int = started
             lease = [-1, started]  # its file's last time, and when we saw that
-            lock, over = threading.Lock(), threading.Event()
+            lock = threading.Lock()
+            over = threading.Event()
             took: collections.Counter[int] = collections.Counter()
             pending: list[int | None] = [None] * job["depth"]
             # the first write to an object creates it, which would make the time before the fault look slow

@@ -20,7 +20,10 @@ import sys
 import time
 from typing import Any
 
-ALL_TYPES, IPV4, ARP, UDP = 0x0003, 0x0800, 0x0806, 17
+ALL_TYPES = 0x0003
+IPV4 = 0x0800
+ARP = 0x0806
+UDP = 17
 TO_DHCP_SERVER = struct.pack("!HH", 68, 67)
 TO_DHCP_CLIENT = struct.pack("!HH", 67, 68)
 FIRMWARE = (b"PXEClient", b"HTTPClient")
@@ -41,7 +44,8 @@ class Listener:
         """When the firmware last asked for an address; None if it never did, or if the system has asked since."""
         self.offered: set[bytes] = set()
         """The addresses that the firmware may have. It sends ARP packets too."""
-        self.address, self.heard_at = "", 0.0
+        self.address = ""
+        self.heard_at = 0.0
 
     def open_new_ports(self) -> None:
         for name in sorted(self.missing):

@@ -36,8 +36,10 @@ from pytest_pveha.handles.programs.neighbour_packets import Packet
 from pytest_pveha.handles.programs.neighbour_peers import Peers, packets_point, require_own_user
 from pytest_pveha.handles.programs.neighbour_room import Room
 
-TICK, TICKS_A_ROUND = 0.05, 20
-MOST_HELD, HELD_FOR = 32, 1.0
+TICK = 0.05
+TICKS_A_ROUND = 20
+MOST_HELD = 32
+HELD_FOR = 1.0
 """How many packets of other copies wait, and for how many seconds, until the copy answers for their address."""
 
 
@@ -45,7 +47,8 @@ class Neighbour:
     """Serves one copy."""
 
     def __init__(self, job: dict[str, Any], orders: socket.socket, packets: socket.socket) -> None:
-        self._bridges, self._orders = job["bridges"], orders
+        self._bridges = job["bridges"]
+        self._orders = orders
         self._peers = Peers(packets, self._deliver)
         self._nics = [Nic(name, number, job, self._peers) for number, name in enumerate(job["nics"])]
         self._room = Room(job["copy"], lambda: any(nic.port_index() for nic in self._nics))

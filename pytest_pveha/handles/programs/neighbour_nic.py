@@ -36,14 +36,27 @@ from pytest_pveha.handles.programs.neighbour_packets import (
 )
 from pytest_pveha.handles.programs.neighbour_peers import BATCH, Peers, remember, widen
 
-EVERYBODY, NO_ADDRESS = b"\xff" * 6, bytes(4)
+EVERYBODY = b"\xff" * 6
+NO_ADDRESS = bytes(4)
 OWN_IPV6 = ip_address("fe80::70:76ff:fe65:6861").packed
-ALL_TYPES, IPV4, ARP, VLAN, IPV6 = 0x0003, 0x0800, 0x0806, 0x8100, 0x86DD
+ALL_TYPES = 0x0003
+IPV4 = 0x0800
+ARP = 0x0806
+VLAN = 0x8100
+IPV6 = 0x86DD
 ETHERNET = 14
 """The bytes of a frame's header without a tag."""
-SOL_PACKET, PACKET_AUXDATA, PACKET_VNET_HDR, PACKET_IGNORE_OUTGOING, VLAN_VALID = 263, 8, 15, 23, 0x10  # if_packet.h
-SOLICITATION, ADVERTISEMENT = b"\x87", b"\x88"  # RFC 4861
-DNS, DHCP_PORTS = 53, struct.pack("!HH", 68, 67)
+# if_packet.h
+SOL_PACKET = 263
+PACKET_AUXDATA = 8
+PACKET_VNET_HDR = 15
+PACKET_IGNORE_OUTGOING = 23
+VLAN_VALID = 0x10
+# RFC 4861
+SOLICITATION = b"\x87"
+ADVERTISEMENT = b"\x88"
+DNS = 53
+DHCP_PORTS = struct.pack("!HH", 68, 67)
 ARP_HEAD = struct.pack("!HHBB", 1, IPV4, 6, 4)
 DHCP_COOKIE = bytes([99, 130, 83, 99])
 FIRMWARE = (b"PXEClient", b"HTTPClient")
@@ -60,7 +73,9 @@ STAYS_OPEN = 10.0
 SOURCE_PORT = 61999
 REQUEST = b"HEAD / HTTP/1.0\r\n\r\n"
 """Most servers of other protocols reply too, with a greeting or an error."""
-MOST_ADDRESSES, MOST_SOUGHT, MOST_TAGS = 8, 64, 64
+MOST_ADDRESSES = 8
+MOST_SOUGHT = 64
+MOST_TAGS = 64
 
 
 def beside(address: bytes) -> bytes:
@@ -82,7 +97,8 @@ class Host:
     """An address that the copy may have."""
 
     def __init__(self, address: bytes, tag: bytes) -> None:
-        self.address, self.tag = address, tag
+        self.address = address
+        self.tag = tag
         self.asker = beside(address) if len(address) == 4 else OWN_IPV6
         """The address from which we talk to it."""
         self.mac = b""
@@ -96,7 +112,9 @@ class Nic:
     """One NIC of the copy, seen from its port on the node."""
 
     def __init__(self, name: str, number: int, job: dict[str, Any], peers: Peers) -> None:
-        self.name, self.job, self.peers = name, job, peers
+        self.name = name
+        self.job = job
+        self.peers = peers
         self.socket: socket.socket | None = None
         self.index = 0
         told = [IPv4Address(address).packed for address in job["addresses"]]
@@ -136,7 +154,8 @@ class Nic:
             return
         if self.socket is not None:
             self.socket.close()
-        self.socket, self.index = None, 0
+        self.socket = None
+        self.index = 0
         self.accepted.clear()  # what the copy did before a restart says nothing about this boot
         for host in self.hosts.values():
             host.mac = b""
@@ -146,7 +165,8 @@ class Nic:
                 port.setsockopt(SOL_PACKET, option, 1)
             widen(port)
             port.bind((self.name, ALL_TYPES))
-            self.socket, self.index = port, index
+            self.socket = port
+            self.index = index
 
     def _send(self, macs: bytes, tag: bytes, kind: int, payload: bytes, offload: bytes = NO_OFFLOAD) -> None:
         if self.socket is not None:
@@ -205,7 +225,8 @@ class Nic:
             self.send_ip(b"\x33\x33" + group[12:], tag, built(OWN_IPV6, group, ICMPV6, message))
 
     def _send_arp(self, mac: bytes, tag: bytes, operation: int, sender: bytes, target: bytes) -> None:
-        known, own = bytes(6) if mac == EVERYBODY else mac, mac_of(sender)
+        known = bytes(6) if mac == EVERYBODY else mac
+        own = mac_of(sender)
         self._send(mac + own, tag, ARP, ARP_HEAD + struct.pack("!H", operation) + own + sender + known + target)
 
     def _play(self, address: bytes) -> bytes:
@@ -217,7 +238,8 @@ class Nic:
         """Note that the copy may have this address."""
         host = self.hosts.get(address) or Host(address, tag)
         if is_used or not host.is_used:
-            host.tag, host.is_used = tag, is_used
+            host.tag = tag
+            host.is_used = is_used
         if any(address) and len(self.hosts) < MOST_ADDRESSES + len(self.job["addresses"]):
             self.hosts[address] = host
         return host
@@ -256,7 +278,8 @@ class Nic:
             self._suspect(target, tag)
         elif operation == 2:
             host = self._suspect(sender, tag, is_used=False)
-            host.mac, host.asker = mac, target
+            host.mac = mac
+            host.asker = target
         else:
             host = self._suspect(sender, tag)
             if not self.has(target):  # its gateway or a server, which we may play too

@@ -6,16 +6,26 @@ import struct
 import zlib
 from typing import NamedTuple
 
-TCP, UDP, ICMP, ICMPV6 = 6, 17, 1, 58
-FIN, SYN, RST, ACK = 0x01, 0x02, 0x04, 0x10
-IPV6_OPTIONS, IPV6_FRAGMENT = (0, 43, 60), 44  # RFC 8200
+TCP = 6
+UDP = 17
+ICMP = 1
+ICMPV6 = 58
+FIN = 0x01
+SYN = 0x02
+RST = 0x04
+ACK = 0x10
+# RFC 8200
+IPV6_OPTIONS = (0, 43, 60)
+IPV6_FRAGMENT = 44
 ECHO_REQUESTS = ((ICMP, b"\x08"), (ICMPV6, b"\x80"))
 OFFLOAD = struct.Struct("=BBHHHH")
 """struct virtio_net_hdr (linux/virtio_net.h). It says which checksum and which cuts the sender has left to its NIC."""
-NO_OFFLOAD, NEEDS_CHECKSUM = bytes(OFFLOAD.size), 1
+NO_OFFLOAD = bytes(OFFLOAD.size)
+NEEDS_CHECKSUM = 1
 LARGEST = 1 << 17
 """More bytes than a frame has, even one that its NIC was to cut into segments."""
-PLAYED_IPV4, PLAYED_IPV6 = b"\x02\x74", b"\x02\x76"
+PLAYED_IPV4 = b"\x02\x74"
+PLAYED_IPV6 = b"\x02\x76"
 """How the MAC addresses of the machines that we play begin."""
 
 
@@ -65,7 +75,8 @@ def parsed(data: bytes, offload: bytes) -> Packet:
     length, protocol, source, target = struct.unpack_from("!4xHBx16s16s", data)
     start = 40
     while protocol in IPV6_OPTIONS:
-        protocol, start = data[start], start + 8 + 8 * data[start + 1]
+        protocol = data[start]
+        start = start + 8 + 8 * data[start + 1]
     if protocol == IPV6_FRAGMENT:
         protocol, fragment = struct.unpack_from("!BxH", data, start)
         start = 0 if fragment >> 3 else start + 8

@@ -21,11 +21,15 @@ from pytest_pveha.handles.programs.neighbour_packets import ICMP, ICMPV6, LARGES
 
 NEVER_NEEDED = {(UDP, 123), (UDP, 162), (UDP, 514), (TCP, 514), (TCP, 601), (TCP, 6514)}
 """NTP, SNMP traps and syslog."""
-MOST_ASKED, MOST_FLOWS, MOST_CALLERS = 1024, 16384, 256
+MOST_ASKED = 1024
+MOST_FLOWS = 16384
+MOST_CALLERS = 256
 BATCH = 64
 """Packets that we read from one socket before the others have their turn."""
 QUEUE_BYTES = 2 << 20
-SO_SNDBUFFORCE, SO_RCVBUFFORCE = 32, 33  # socket(7)
+# socket(7)
+SO_SNDBUFFORCE = 32
+SO_RCVBUFFORCE = 33
 
 Deliver = Callable[[Packet], None]
 
@@ -80,7 +84,8 @@ class Peers:
     """The other copies, as far as this one reaches them or they reach it."""
 
     def __init__(self, listener: socket.socket, deliver: Deliver) -> None:
-        self.listener, self._deliver = listener, deliver
+        self.listener = listener
+        self._deliver = deliver
         self.asked: dict[bytes, Asked] = {}
         self._bridges: dict[bytes, str] = {}
         """An address that the copy may reach, and the bridge of the copy that has it."""
@@ -127,7 +132,8 @@ class Peers:
         if not asked.was_handed_on:
             asked.pause = max(asked.pause, now - asked.last)
         asked.tries += 1
-        asked.last, asked.via = now, via or asked.via
+        asked.last = now
+        asked.via = via or asked.via
         asked.was_handed_on |= was_handed_on
 
     def _call(self, bridge: str) -> socket.socket | None:
@@ -188,7 +194,9 @@ class Peers:
                     self._on_reply(link, packet)
 
     def _on_request(self, link: socket.socket, packet: Packet) -> None:
-        own, other, ports = packet.target, packet.source, packet.ports
+        own = packet.target
+        other = packet.source
+        ports = packet.ports
         remember(self._flows, flow(ICMP, own, other, b""), link)
         remember(self._flows, flow(packet.protocol, own, other, ports[2:] + ports[:2]), link)
         self._deliver(packet)

@@ -16,13 +16,18 @@ from collections.abc import Callable
 from pathlib import Path
 
 MIB = 1 << 20
-MOST_RESERVE, RESERVE_SHARE = 1 << 30, 32
+MOST_RESERVE = 1 << 30
+RESERVE_SHARE = 32
 """The node keeps 1 GiB available, or that part of its memory if it is small."""
 DEFAULT_MEMORY = 512
 """MiB of a VM or container whose configuration names none."""
-LOOK_EVERY, GROWS_FOR, DIES_WITHIN = 0.2, 600.0, 3.0
+LOOK_EVERY = 0.2
+GROWS_FOR = 600.0
+DIES_WITHIN = 3.0
 """Seconds between two looks; for which a guest that has arrived may still take its memory; until a kill has worked."""
-MEMORY, ZFS_CACHE, CONTROL_GROUPS = "/proc/meminfo", "/proc/spl/kstat/zfs/arcstats", "/sys/fs/cgroup"
+MEMORY = "/proc/meminfo"
+ZFS_CACHE = "/proc/spl/kstat/zfs/arcstats"
+CONTROL_GROUPS = "/sys/fs/cgroup"
 CONFIGURATIONS = {"vm": Path("/etc/pve/local/qemu-server"), "ct": Path("/etc/pve/local/lxc")}
 NO_PRODUCTION = re.compile(r"^(#made by pytest-pveha|lock: create|template: 1)$", re.MULTILINE)
 """A line in the configuration of a copy of ours, of a guest that is being restored, or of a template."""
@@ -39,7 +44,8 @@ def figures(path: str) -> dict[str, int]:
 
 def spare_bytes() -> int:
     """Return what is available beyond the reserve. ZFS's cache gives way, but the kernel doesn't count it."""
-    memory, cache = figures(MEMORY), figures(ZFS_CACHE)
+    memory = figures(MEMORY)
+    cache = figures(ZFS_CACHE)
     available = memory["MemAvailable"] * 1024 + max(0, cache.get("size", 0) - cache.get("c_min", 0))
     return available - min(MOST_RESERVE, memory["MemTotal"] * 1024 // RESERVE_SHARE)
 
@@ -80,7 +86,8 @@ class Room:
     """Watches the node's memory. ``is_plugged`` says whether a guest with the copy's number runs on our bridges."""
 
     def __init__(self, copy: str, is_plugged: Callable[[], bool]) -> None:
-        self._copy, self._is_plugged = copy, is_plugged
+        self._copy = copy
+        self._is_plugged = is_plugged
         self.gave_way = False
         self._wanted = 0
         """The bytes that the guests which have arrived may still take."""
@@ -92,7 +99,8 @@ class Room:
             threading.Thread(target=repeat, args=(look,), daemon=True).start()
 
     def count_arrivals(self) -> None:
-        here, now = guests_here(), time.monotonic()
+        here = guests_here()
+        now = time.monotonic()
         known = dict.fromkeys(here, now) if self._grows_until is None else self._grows_until
         self._grows_until = {sid: known.get(sid, now + GROWS_FOR) for sid in here}
         arrived = [sid for sid, until in self._grows_until.items() if now < until and sid != self._copy]

@@ -19,7 +19,8 @@ import sys
 import time
 from ipaddress import ip_address
 
-TRIES, PAUSE = 4, 0.25
+TRIES = 4
+PAUSE = 0.25
 ICMP_HEADER = 8
 
 
@@ -35,7 +36,8 @@ class Ping:
     """Each has its own socket, because packets that wait for a silent neighbour fill a socket's buffer."""
 
     def __init__(self, address: str, size: int) -> None:
-        self.address, self.is_ipv6 = address, ":" in address
+        self.address = address
+        self.is_ipv6 = ":" in address
         self.destination = str(ip_address(address)), 0  # never a name, whose lookup may hang
         if self.is_ipv6:
             self.socket = socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)

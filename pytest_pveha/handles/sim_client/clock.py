@@ -258,7 +258,8 @@ class SiteClock:
         return participant
 
     def now(self) -> Instant:
-        mono, instant = self._me().now, self._last_instant
+        mono = self._me().now
+        instant = self._last_instant
         if instant.mono != mono:
             instant = self._last_instant = Instant(mono, self._epoch + mono)
         return instant

@@ -337,7 +337,8 @@ def _plays_bmc(inventory: InventoryFile, node: str) -> bool:
 
 def _plays_pdu(inventory: InventoryFile, node: str) -> bool:
     """Whether the simulator supplies the commands that switch that node's outlets."""
-    simulator, pdu = inventory.model.simulator, inventory.model.nodes[node].pdu
+    simulator = inventory.model.simulator
+    pdu = inventory.model.nodes[node].pdu
     return simulator is not None and simulates_pdu(simulator, node) and (pdu is None or pdu.simulated)
 
 

@@ -86,7 +86,8 @@ def parse_folder(output: str, path: str, where: str) -> Folder:
     if not rows:
         raise ProtocolError(f"{where} printed {output[:60]!r}, expected a mount")
     mount = rows[-1]  # of several at one place, the last hides the others
-    kind, source = mount.word("fstype"), _text(mount, "source")
+    kind = mount.word("fstype")
+    source = _text(mount, "source")
     mounted = f"{source} ({kind})"
     if kind in _ON_ONE_DISK:
         return Folder(Backing.OWN_DISK, mounted, path=path)

@@ -172,7 +172,8 @@ def read(node: Node, deadline: Deadline | None = None, *, lvm: bool = False, for
     lvm_readings = [_VOLUMES] if lvm else []
     check_readings = [nvme.FILES, _MANAGED] if for_checks else []
     answers = node.ask_all(deadline, _DISKS, _SESSIONS, _MAPS, _POLLING, *lvm_readings, *check_readings)
-    disks, sessions = _Disks(node.name, answers.of(_DISKS)), answers.of(_SESSIONS)
+    disks = _Disks(node.name, answers.of(_DISKS))
+    sessions = answers.of(_SESSIONS)
     session_by_disk = {disk: session for session in sessions for disk in session.disks}
     luns: list[Lun] = []
     if "mpath" in disks.types.values():
@@ -319,7 +320,8 @@ class _Disks:
         """Each path in /dev → the device's kernel name."""
         self._parents: dict[str, set[str]] = {}
         """Each device → the devices directly below it."""
-        roots, volumes = [], []
+        roots = []
+        volumes = []
         for line in filter(None, listed.split("\n")):
             if len(fields := line.split(" ")) != 7:
                 raise ProtocolError(f"node {node}: `lsblk` printed {line[:80]!r}, expected seven columns")

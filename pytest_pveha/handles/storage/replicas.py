@@ -94,7 +94,8 @@ class Replicas(Guests):
 
         Its time is in whole seconds, rounded down, by the clock of the guest's node.
         """
-        clock, now = self.reports[sid].clock, self.read_at
+        clock = self.reports[sid].clock
+        now = self.read_at
         ours = now.mono + round((snapshot.created - clock.offset - now.utc / SECOND) * SECOND)
         error = round(clock.error * SECOND)
         return ours - error, ours + SECOND + error

@@ -25,7 +25,8 @@ def deactivate(
     clock: Clock, nodes: Iterable[Node], defined: Mapping[str, Defined], volumes: Iterable[str]
 ) -> list[str]:
     """Deactivate those of the volumes that are on shared LVM on these nodes. Return a sentence for each failure."""
-    volumes, failures = sorted(volumes), []
+    volumes = sorted(volumes)
+    failures = []
     for node in nodes:
         paths = _paths_on(node.name, defined, volumes)
         if not paths:
@@ -42,7 +43,8 @@ def remove_devices(clock: Clock, nodes: Iterable[Node], storage: Defined, vmid: 
 
     A device has the name of its group and volume, each with doubled hyphens (lvm(8)). One in use can't be removed.
     """
-    prefix, failures = f"{storage.group.replace('-', '--')}-vm--{vmid}--", []
+    prefix = f"{storage.group.replace('-', '--')}-vm--{vmid}--"
+    failures = []
     for node in nodes:
         if not _is_shared_with(node.name, storage):
             continue

@@ -24,7 +24,11 @@ from pytest_pveha.handles.wire.pve_api import PveApi, api_path
 from pytest_pveha.inventory.storage import Backup as BackupBlock
 from pytest_pveha.passes import once_per_pass
 
-NFS, ISCSI, NVME, LVM, PBS = "nfs", "iscsi", "nvmeof", "lvm", "pbs"
+NFS = "nfs"
+ISCSI = "iscsi"
+NVME = "nvmeof"
+LVM = "lvm"
+PBS = "pbs"
 SERVED: Final = {NFS: 2049, ISCSI: 3260}
 """Storage types whose data one machine provides to all nodes, with their default TCP ports."""
 
@@ -206,7 +210,8 @@ class Storages:
         Args:
             sids: the guests that matter. Backups of others may be missing.
         """
-        backups, with_storage = self.backups(storage.name), [node for node in nodes if storage.on(node)]
+        backups = self.backups(storage.name)
+        with_storage = [node for node in nodes if storage.on(node)]
 
         def listed(node: str) -> Sequence[Backup]:
             """Ask the node for all backups there, or for each guest's if that is faster or the only way."""
@@ -258,7 +263,8 @@ def owners(node: Node, storage: str, deadline: Deadline | None = None) -> dict[s
 
 def nfs_server(node: str, mount: Mount) -> ServerPath:
     """Return how the node's kernel reaches the server of that NFS mount. ProtocolError if it names no address."""
-    server, port = mount.option("addr"), mount.option("port") or ""
+    server = mount.option("addr")
+    port = mount.option("port") or ""
     if not server:
         raise ProtocolError(f"node {node}: /proc/mounts doesn't list the server's address of {mount.target}")
     seconds, words = nfs_patience(mount)
@@ -274,7 +280,8 @@ def nfs_patience(mount: Mount) -> tuple[float | None, str]:
     soft = next((name for name in ("soft", "softerr") if mount.option(name) is not None), None)
     if soft is None:
         return None, "hard"
-    timeo, retrans = mount.option("timeo") or "", mount.option("retrans") or ""
+    timeo = mount.option("timeo") or ""
+    retrans = mount.option("retrans") or ""
     if not (timeo.isdigit() and retrans.isdigit()):
         options = ",".join(mount.options)
         raise ProtocolError(f"the mount {mount.target} is {soft}, but has no timeo and retrans: {options}")

@@ -124,7 +124,11 @@ def _tally(node: str, lines: Sequence[str], since_uptime: float) -> _Tally:
         if (match := _LINE.fullmatch(line)) is None:
             raise ProtocolError(f"node {node}: {LOG} has the line {line[:80]!r}")
         # the kind is "disk", as guests use it, or a single "path" below one
-        device, kind, began, ended, outcome = match[1], match[2], float(match[3]), float(match[4]), match[5]
+        device = match[1]
+        kind = match[2]
+        began = float(match[3])
+        ended = float(match[4])
+        outcome = match[5]
         if outcome == "good":
             already_failing.discard(device)
         elif outcome == "failed" and ended < since_uptime:  # as with a LUN that another host has reserved

@@ -96,7 +96,8 @@ class Alertmanager:
 
     def _get(self) -> tuple[int, bytes]:
         """Request the alerts that match our filters; return the HTTP status and at most ``LARGEST`` + 1 bytes."""
-        parts, hold = urlsplit(self.url), Hold()
+        parts = urlsplit(self.url)
+        hold = Hold()
         address = Address(*server(self.url), transport_of(self.clock))
         query = [("filter", matcher) for matcher in self.matchers]
         if self.receiver:
@@ -136,11 +137,14 @@ class Alertmanager:
 
 def alerts_in(body: bytes) -> list[Alert]:
     """Return the alerts in a reply. If it has another form, Python's own errors are raised."""
-    rows, alerts = json.loads(body), []
+    rows = json.loads(body)
+    alerts = []
     if not isinstance(rows, list):
         raise TypeError
     for row in rows:
-        labels, notes, status = row["labels"], row.get("annotations") or {}, row["status"]
+        labels = row["labels"]
+        notes = row.get("annotations") or {}
+        status = row["status"]
         alerts.append(
             Alert(
                 id=json.dumps(labels, sort_keys=True),
@@ -160,7 +164,8 @@ def _text(labels: dict[str, str], notes: list[str]) -> str:
     ``ceph_daemon``. Their ``instance`` is only the node that was asked, so it is taken out.
     """
     if _EXPORTED.match(labels.get("id", "")) and (instance := labels.get("instance")):
-        labels, notes = labels | {"instance": ""}, [note.replace(instance, "") for note in notes]
+        labels = labels | {"instance": ""}
+        notes = [note.replace(instance, "") for note in notes]
     elif _is_from_cephs_manager(labels):
         labels, notes = _without_manager(labels, notes)
     if daemon := labels.get("ceph_daemon"):
@@ -179,7 +184,8 @@ def _is_from_cephs_manager(labels: dict[str, str]) -> bool:
 
     Ceph's own rules have the label ``type="ceph_default"`` (ceph, monitoring/ceph-mixin/prometheus_alerts.yml).
     """
-    name, (_, port) = labels.get("alertname", ""), _host_and_port(labels.get("instance", ""))
+    name = labels.get("alertname", "")
+    (_, port) = _host_and_port(labels.get("instance", ""))
     if "instance" not in labels or port in _OWN_HOST_PORTS:  # these exporters report on their own host
         return False
     # by its name, an alert may be about the scraped target itself, such as the manager

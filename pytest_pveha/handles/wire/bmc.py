@@ -96,7 +96,8 @@ class BmcAccess:
 NO_OVERRIDE = "none"
 """The word for a BMC that leaves the boot order to the firmware."""
 
-_VALID, _LASTING = 0x80, 0x40
+_VALID = 0x80
+_LASTING = 0x40
 _DEVICES = {
     0b0000: "no device", 0b0001: "pxe", 0b0010: "disk", 0b0011: "disk, safe mode", 0b0100: "diagnostics", 0b0101: "cd",
     0b0110: "bios setup", 0b0111: "remote floppy", 0b1000: "remote cd", 0b1001: "remote media", 0b1011: "remote disk",

@@ -56,7 +56,8 @@ class KeptConnection:
 
     def connection(self) -> ssl.SSLSocket:
         """Return the connection for the next request."""
-        ready, self._ready = self._ready, None
+        ready = self._ready
+        self._ready = None
         if ready is None:
             return open_tls(self.address, self._trust, self._context, self._hold)
         return ready

@@ -40,7 +40,9 @@ from pytest_pveha.handles.wire.transport import DirectTransport, IpmiSession, tr
 _log = logging.getLogger(__name__)
 
 
-SESSION, NEW_SESSION, IPMITOOL = "IPMI session", "new IPMI session", "ipmitool"
+SESSION = "IPMI session"
+NEW_SESSION = "new IPMI session"
+IPMITOOL = "ipmitool"
 
 RENEW_AFTER = 30 * SECOND
 """Nanoseconds after which an idle session is replaced: BMCs end those after 60 s ± 3 s (IPMI 2.0 §6.12.15)."""
@@ -200,7 +202,8 @@ class _Nursery:
 
     def _end(self) -> None:
         """Kill the process that forks helpers, if it runs, and close its socket. The caller holds the lock."""
-        orders, process = self._orders, self._process
+        orders = self._orders
+        process = self._process
         self._orders = self._process = None
         if orders is not None:
             orders.close()
@@ -381,7 +384,8 @@ class IpmiBmc:
             if self._closed:
                 return
             self._closed = True
-            child, self._idle = self._idle, None
+            child = self._idle
+            self._idle = None
             running = tuple(self._calls)
             had_helpers = self._uses_nursery
         for call in running:
@@ -499,7 +503,8 @@ class IpmiBmc:
     def _take_idle(self) -> IpmiSession | None:
         """Take the kept session; None if there is none. Close one that has been idle for too long."""
         with self._lock:
-            child, self._idle = self._idle, None
+            child = self._idle
+            self._idle = None
         if child is not None and self._clock.now().mono - child.last_used > RENEW_AFTER:
             child.farewell()
             return None

@@ -132,12 +132,14 @@ class PyghmiSession:
     def close(self) -> None:
         """Close the session at the BMC, by one message: if the session ended long ago, no answer comes."""
         session_id = list(int(self._session.sessionid).to_bytes(4, "little"))
-        session, self._session = self._session, None
+        session = self._session
+        self._session = None
         session.raw_command(netfn=0x06, command=0x3C, data=session_id, retry=False)
 
     def leave(self) -> None:
         """Close the session in the middle of a call, without waiting for an answer: a BMC has few sessions."""
-        session, self._session = self._session, None
+        session = self._session
+        self._session = None
         if session is None or not session.sessionid:
             return
         session.lastpayload = None  # else pyghmi would send the running command first

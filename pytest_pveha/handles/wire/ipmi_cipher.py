@@ -22,7 +22,9 @@ AGAIN = 1.0
 
 _RMCP = b"\x06\x00\xff\x07"
 _RMCPP = 0x06
-_OPEN, _RAKP1, _RAKP3 = 0x10, 0x12, 0x14
+_OPEN = 0x10
+_RAKP1 = 0x12
+_RAKP3 = 0x14
 _USER = 2
 
 

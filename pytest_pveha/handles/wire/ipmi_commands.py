@@ -10,10 +10,14 @@ from pytest_pveha.handles.wire.ipmi_sel import FIRST, LAST, MOST_ENTRIES, RECORD
 from pytest_pveha.handles.wire.ipmi_words import LACKS_PRIVILEGE, Refused
 
 PRIVILEGES = {"USER": 2, "OPERATOR": 3, "ADMINISTRATOR": 4}
-CHASSIS, APPLICATION, STORAGE, TRANSPORT = 0x00, 0x06, 0x0A, 0x0C
+CHASSIS = 0x00
+APPLICATION = 0x06
+STORAGE = 0x0A
+TRANSPORT = 0x0C
 """Network functions."""
 
-CHASSIS_STATUS, CHASSIS_CONTROL = 0x01, 0x02
+CHASSIS_STATUS = 0x01
+CHASSIS_CONTROL = 0x02
 CONTROL: dict[PowerCommand, int] = {"off": 0, "on": 1, "cycle": 2, "reset": 3, "soft": 5}
 
 _NAMES = {
@@ -31,8 +35,11 @@ _NAMES = {
 
 _BOOT_FLAGS = 5
 _NOT_PRESENT = 0xCB
-_DISABLED, _NO_ACCESS, _MESSAGING = 2, 0x0F, 0x10
-_NO_CHANGE, _STAYS_OFF = 3, 0x01
+_DISABLED = 2
+_NO_ACCESS = 0x0F
+_MESSAGING = 0x10
+_NO_CHANGE = 3
+_STAYS_OFF = 0x01
 _RESTORES: tuple[AfterOutage | None, ...] = ("off", "as before", "on", None)
 """The power restore policy (IPMI 2.0, table 28-3, bits 6 and 5 of the power state)."""
 
@@ -138,7 +145,8 @@ def access(ask: Ask, user: str, privilege: str) -> BmcAccess:
     from_session = BmcAccess(user, privilege, PRIVILEGES[privilege] >= PRIVILEGES["OPERATOR"], None)
     others: list[str] = []
     own_limit = None
-    user_id, last_id = 1, 1
+    user_id = 1
+    last_id = 1
     while user_id <= last_id:
         try:
             answer = ask(APPLICATION, 0x44, 0x0E, user_id)  # Get User Access, on our own channel
@@ -150,7 +158,8 @@ def access(ask: Ask, user: str, privilege: str) -> BmcAccess:
             break  # the BMC has fewer users than it says
         if len(answer) < 4:
             raise Refused("protocol", f"user access in {len(answer)} bytes")
-        last_id, privilege_limit = answer[0] & 0x3F, answer[3] & 0x0F
+        last_id = answer[0] & 0x3F
+        privilege_limit = answer[3] & 0x0F
         # the user is enabled, may send IPMI messages, and has some privilege; 0x46 is Get User Name
         if answer[1] >> 6 != _DISABLED and answer[3] & _MESSAGING and privilege_limit != _NO_ACCESS:
             name = bytes(_optional(ask, APPLICATION, 0x46, user_id)).split(b"\x00")[0].decode("ascii", "replace")

@@ -12,7 +12,8 @@ from typing import Final
 from pytest_pveha.handles.wire.bmc import Event, SelEntry
 
 RECORD_LENGTH: Final = 16
-FIRST, LAST = 0x0000, 0xFFFF
+FIRST = 0x0000
+LAST = 0xFFFF
 """Record numbers in Get SEL Entry: the first record; and in its answer: no record follows."""
 
 MOST_ENTRIES: Final = 65535
@@ -68,7 +69,10 @@ def decoded(record: Sequence[int]) -> SelEntry:
     at = float(stamp) if _SET_CLOCK < stamp < _UNSPECIFIED and kind not in _UNTIMED else None
     if kind != _SYSTEM_EVENT:
         return SelEntry(number, at, "other", "OEM record", f"record of type {kind:#04x}: {raw[3:].hex()}")
-    sensor_type, sensor, direction, data = raw[10], raw[11], raw[12], raw[13:16]
+    sensor_type = raw[10]
+    sensor = raw[11]
+    direction = raw[12]
+    data = raw[13:16]
     # the top bit of ``direction`` means deasserted, and the others are the event's type
     asserted = not direction & 0x80
     offset = data[0] & 0x0F  # which of the sensor's events it is

@@ -76,7 +76,8 @@ def ways(
     Raises:
         OSError: the name has no address, or no answer came in time.
     """
-    addresses, lookup = _numeric(host), None
+    addresses = _numeric(host)
+    lookup = None
     if not addresses:
         addresses, lookup = _begin(host)
     if lookup is not None:

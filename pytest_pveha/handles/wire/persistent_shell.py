@@ -45,7 +45,8 @@ class KeptShell:
         self.channel.sendall(line.encode())
         waiting = select.poll()
         waiting.register(self.channel.fileno(), select.POLLIN)
-        out, err = Stream("stdout"), Stream("stderr")
+        out = Stream("stdout")
+        err = Stream("stderr")
         while (end := _END.search(out.data[-30:])) is None or not err.data.endswith(_END_OF_ERRORS):
             if self.channel.recv_ready():
                 out.add(self.channel.recv(CHUNK))

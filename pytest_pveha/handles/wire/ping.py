@@ -9,7 +9,8 @@ from pytest_pveha.clock import Clock, Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.site_commands import without_secrets
 
-_ANSWERED, _SILENT = 0, 1
+_ANSWERED = 0
+_SILENT = 1
 """ping(8): status 1 if no reply came, 2 on any other error."""
 
 _NOT_SENT = re.compile(r"ping: (?:sendmsg|sendto|permission denied|bad address)")

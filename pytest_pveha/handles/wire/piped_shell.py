@@ -80,11 +80,13 @@ class OwnSsh:
         self.who = f"{self.user}@{host}"
         self.host = settings.get("hostname", host)
         self.port = int(settings.get("port", "22"))
-        self._proxy_jump, self._options = settings.get("proxyjump", ""), options
+        self._proxy_jump = settings.get("proxyjump", "")
+        self._options = options
         patience = ("-o", "ConnectTimeout=10") if settings.get("connecttimeout", "none") == "none" else ()
         self._ssh = ["ssh", *options, *_QUIET, *patience]
         self._root = [] if self.user == "root" else ["sudo", "-n"]
-        self._clock, self._asks = clock, asks
+        self._clock = clock
+        self._asks = asks
         self._lock = threading.Lock()
         self._logins: list[_Session] = []  # the master connections, each shared by up to ``SESSIONS`` shells
         self._sessions = 0  # how many shells were started over them
@@ -120,7 +122,9 @@ class OwnSsh:
         return [*shared, *sharing, "--", self._target, quote(*self._root, *program)]
 
     def close(self) -> None:
-        logins, self._logins, self._sessions = self._logins, [], 0
+        logins = self._logins
+        self._logins = []
+        self._sessions = 0
         for login in logins:
             login.close()
         if self._folder:
@@ -212,7 +216,9 @@ class PipedShell(Ssh):
     """What reads the commands there."""
 
     def __init__(self, who: str, way: RootAccess, clock: Clock) -> None:
-        self.who, self._way, self._clock = who, way, clock
+        self.who = who
+        self._way = way
+        self._clock = clock
         self._idle: list[_Session] = []
         self._failure: SiteError | None = None
         # on a simulated site a thread may only wait on the clock, so it opens another shell instead
@@ -240,7 +246,8 @@ class PipedShell(Ssh):
     def _started(self, words: Sequence[str], seconds: float) -> CommandResult:
         """Run and log the program in an idle or new shell. The shell is kept only if nothing was raised."""
         session = self._session()
-        deadline, asked_at = self._clock.deadline(seconds), self._clock.now()
+        deadline = self._clock.deadline(seconds)
+        asked_at = self._clock.now()
         command = words[2] if tuple(words[:2]) == ("sh", "-c") else quote(*words)
         with logged_command(self._clock, self.who, command) as call:
             status, out, err = session.run(quote(*killed_after(deadline), *words), deadline)
@@ -257,7 +264,8 @@ class PipedShell(Ssh):
         return _true(deadline)
 
     def close(self) -> None:
-        sessions, self._idle = self._idle, []
+        sessions = self._idle
+        self._idle = []
         for session in sessions:
             session.close()
 
@@ -280,7 +288,8 @@ def _true(deadline: Deadline) -> str:
 def _opened(who: str, words: Sequence[str], clock: Clock, seconds: float, first: Callable[[Deadline], str]) -> _Session:
     """Start a shell by ``words``, and return it once it has run the command that ``first`` builds."""
     with transcript.Call(clock, "ssh", who, "open a shell") as call:
-        session, deadline = _Session(who, words, clock), clock.deadline(seconds)
+        session = _Session(who, words, clock)
+        deadline = clock.deadline(seconds)
         session.run(first(deadline), deadline)
         call.answered("ok")
     return session
@@ -290,7 +299,8 @@ class _Session:
     """One shell. After any error it is closed."""
 
     def __init__(self, who: str, words: Sequence[str], clock: Clock) -> None:
-        self._who, self._clock = who, clock
+        self._who = who
+        self._clock = clock
         self._pipes = _Pipes(words)
         self._shell = KeptShell(cast("paramiko.Channel", self._pipes), PRELUDE)
 
@@ -328,7 +338,9 @@ class _Pipes:
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         assert self._process.stderr is not None
-        self._in, self._out, self._err = self._process.stdin, self._process.stdout, self._process.stderr
+        self._in = self._process.stdin
+        self._out = self._process.stdout
+        self._err = self._process.stderr
         self._open = {self._out.fileno(), self._err.fileno()}  # the streams that haven't ended
         self._wakeup = os.fdopen(os.eventfd(0), "wb", buffering=0)  # lets another thread end a wait
         self._epoll = select.epoll()

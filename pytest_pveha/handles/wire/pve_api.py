@@ -59,7 +59,8 @@ LISTING = 130.0
 """Seconds for reading what a storage holds. PVE gives a backup server 120 (pve-storage 9.1.7, PBSPlugin.pm)."""
 _TRY_LISTING = 35.0
 """Most seconds of these for one of several endpoints. pveproxy itself answers 596 after 30 (seen on 9.2)."""
-TASK_STARTED, QUEUED = "task started", "queued for HA"
+TASK_STARTED = "task started"
+QUEUED = "queued for HA"
 _HA_MOVE = re.compile(r"POST /cluster/ha/resources/[^/]+/(?:migrate|relocate)")
 _LISTINGS = re.compile(r"/nodes/[^/]+/(?:storage/[^/]+/content|vzdump/extractconfig)|/admin/datastore/[^/]+/snapshots")
 
@@ -241,7 +242,8 @@ class PveApi:
     def close(self) -> None:
         """Close all connections. The next call opens one again."""
         with self._lock:
-            connections, self._connections = self._connections, {}
+            connections = self._connections
+            self._connections = {}
         for connection in chain.from_iterable(connections.values()):
             connection.close()
 
@@ -347,7 +349,8 @@ class PveApi:
         """
         failures: list[str] = []
         for index, limit in self._tries(at, deadline, failures):
-            connection, began = self._connection_to(index), self._clock.now()
+            connection = self._connection_to(index)
+            began = self._clock.now()
             failure: SiteError
             try:
                 with self._clock.guard(limit, connection.begin(), peers=[connection.server.endpoint.port]):
@@ -603,7 +606,8 @@ class _Connection(KeptConnection):
         try:
             return getattr(resource, method.lower())(**{key: _plain(value) for key, value in params.items()})
         except ResourceException as error:
-            status, text = int(error.status_code), _words(error.content, error.errors)
+            status = int(error.status_code)
+            text = _words(error.content, error.errors)
         raise _Refused(status, text)
 
     def meaning(self, error: Exception, path: str = "") -> SiteError:

@@ -122,7 +122,8 @@ class Redaction(logging.Filter):
             return True
         clean = scrub(said)
         if clean != said:
-            record.msg, record.args = clean, ()
+            record.msg = clean
+            record.args = ()
         if record.exc_info and record.exc_info[0] is not None and not record.exc_text:
             record.exc_text = scrub(logging.Formatter().formatException(record.exc_info))
         return True

@@ -59,7 +59,8 @@ MOST_ENTRIES = 4096
 MOST_VISITS = 64
 """Most members of a collection that are read one by one."""
 
-REDFISH, NEW_REDFISH = "Redfish", "Redfish, asked from the root"
+REDFISH = "Redfish"
+NEW_REDFISH = "Redfish, asked from the root"
 
 _RESETS: dict[PowerCommand, tuple[str, ...]] = {
     "on": ("On", "ForceOn"),
@@ -542,7 +543,8 @@ class _Service:
         return tuple(sorted(entries, key=lambda entry: (entry.at or 0.0, _number(entry.number))))
 
     def _entry(self, entry: _Document) -> SelEntry:
-        sensor, text = self._text(entry, "SensorType") or "", self._text(entry, "Message") or ""
+        sensor = self._text(entry, "SensorType") or ""
+        text = self._text(entry, "Message") or ""
         created = self._text(entry, "EventTimestamp") or self._text(entry, "Created")
         return SelEntry(self._text(entry, "Id") or "", _moment(created), _event(sensor, text), sensor, text)
 
@@ -599,7 +601,9 @@ class _Service:
         accounts = self._optional(self._link(service, "Accounts") or "") if service else None
         if accounts is None:
             return BmcAccess(user, "", None, None)
-        others, role, may_switch = [], "", None
+        others = []
+        role = ""
+        may_switch = None
         for member in self._listed(accounts)[:MOST_VISITS]:
             account = self._optional(member)
             if account is None:
@@ -720,7 +724,8 @@ class _Service:
 
     def meaning(self, error: Exception) -> SiteError:
         """Return the error to raise about the BMC. Errors of our own code are raised as they are."""
-        who, if_sent = self._bmc.who, _MAYBE_CARRIED_OUT if self._sent else ""
+        who = self._bmc.who
+        if_sent = _MAYBE_CARRIED_OUT if self._sent else ""
         if isinstance(error, exceptions.HTTPError):
             return self._refusal(error)
         if isinstance(error, TimedOut):
@@ -749,7 +754,8 @@ class _Service:
     def _refusal(self, error: exceptions.HTTPError) -> SiteError:
         """Return the SiteError for an HTTP error. After a 401, that password isn't tried again."""
         status = int(error.status_code)
-        who, user = self._bmc.who, self._bmc.login.user
+        who = self._bmc.who
+        user = self._bmc.login.user
         listed = [_words(message) for message in error.extended_info or ()]
         words = " ".join(filter(None, listed)) or str(error.detail or "without a reason in Redfish's form")
         cause = redaction.scrub(words)[:300]
@@ -792,7 +798,8 @@ def _is_event_log(log: _Document) -> bool:
 
 def _event(sensor: str, text: str) -> Event:
     """Return what happened, if both LogEntry.SensorType and the message say so; else "other"."""
-    kind, words = sensor.casefold().replace(" ", ""), text.casefold()
+    kind = sensor.casefold().replace(" ", "")
+    words = text.casefold()
     if kind.startswith("watchdog"):
         if "reset" in words or "reboot" in words:
             return "watchdog reset"

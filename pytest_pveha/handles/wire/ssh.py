@@ -61,7 +61,8 @@ own mode. We read the commands' messages, so they must be in English; LC_ALL=C a
 _SUDO = "sudo --preserve-env=SSH_CONNECTION -n sh"
 """Root's shell. -n never asks for a password; SSH_CONNECTION tells faults which path they must not cut (sudo(8))."""
 _INPUT_POLL_MS = 20
-_REVOKED, _AUTHORITY = "@revoked", "@cert-authority"
+_REVOKED = "@revoked"
+_AUTHORITY = "@cert-authority"
 """Markers of a known_hosts file."""
 _KEY_TYPES = {name for kind in paramiko.key_classes for name in kind.identifiers()}
 
@@ -212,7 +213,8 @@ class Ssh:
     def close(self) -> None:
         """Close all connections. The next command opens one again."""
         with self._lock:
-            links, self._links = self._links, {}
+            links = self._links
+            self._links = {}
         for link in links.values():
             link.close()
 
@@ -370,7 +372,8 @@ class _Link:
         """Run a reading program in the kept shell, opened if needed; return its status, stdout and stderr."""
         if self._socket is not None:
             self._hold.take(self._socket)  # so that the deadline can break it
-        shell, kept = self._shell, self._shell is not None
+        shell = self._shell
+        kept = self._shell is not None
         if shell is None:
             channel = self._channel = self._transports[-1].open_session(timeout=BACKSTOP)
             self._start(channel, self._sh)
@@ -393,7 +396,8 @@ class _Link:
         try:
             self.sent = True
             self._start(channel, login_greeting.under_sh(f"{PRELUDE}{command}", self._sh))
-            out, err = Stream("stdout"), Stream("stderr")
+            out = Stream("stdout")
+            err = Stream("stderr")
             _converse(channel, input or b"", out, err)
             status = channel.recv_exit_status()
             if status == -1:
@@ -430,11 +434,13 @@ class _Link:
 
     def close(self) -> None:
         """Close the connection."""
-        shell, self._shell = self._shell, None
+        shell = self._shell
+        self._shell = None
         if self._socket is not None:
             with contextlib.suppress(OSError):  # wakes paramiko's reader, which would otherwise look again after 0.1 s
                 self._socket.shutdown(socket.SHUT_RDWR)
-        transports, self._transports = self._transports, []
+        transports = self._transports
+        self._transports = []
         for transport in reversed(transports):
             # through a jump host paramiko closes over a link that is gone already, and complains about that
             with contextlib.suppress(EOFError, OSError, paramiko.SSHException):
@@ -755,7 +761,8 @@ def _short(command: str) -> str:
 
 def _demote(record: logging.LogRecord) -> bool:
     # paramiko logs a traceback at ERROR for every lost link; the exception that we raise says what it means
-    record.levelno, record.levelname = logging.DEBUG, "DEBUG"
+    record.levelno = logging.DEBUG
+    record.levelname = "DEBUG"
     return logging.getLogger(_LOG).isEnabledFor(logging.DEBUG)
 
 

@@ -68,7 +68,9 @@ class Call:
 
     def answered(self, result: str, *reply: object, failed: bool = False) -> None:
         """Note the result, such as ``HTTP 200``, and the parts of the reply: bytes, text or parsed JSON."""
-        self.result, self._reply, self.failed = result, reply, failed
+        self.result = result
+        self._reply = reply
+        self.failed = failed
 
     def exited(self, status: int | None, *reply: object, good: tuple[int, ...] = (0,)) -> None:
         """Note how a program ended. The status None means that we killed it."""

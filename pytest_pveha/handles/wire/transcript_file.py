@@ -35,7 +35,8 @@ def writing(file: Path, command: str) -> Iterator[None]:
     """
     file = file.expanduser().absolute()
     _check(file)
-    outer_path, os.environ[_VARIABLE] = path(), str(file)
+    outer_path = path()
+    os.environ[_VARIABLE] = str(file)
     _last_replies.clear()
     append(
         f"{_TITLE} {command}\n# {_REVEALS}\n"

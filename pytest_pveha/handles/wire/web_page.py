@@ -49,7 +49,9 @@ def get_page(url: str, clock: Clock, deadline: Deadline, *, with_body: bool = Tr
         OSError: no server there, or gone before an answer; TimeoutError: no answer by the deadline.
         ProtocolError: the port speaks no HTTP, or no TLS.
     """
-    parts, hold, certificate = urlsplit(url), Hold(), b""
+    parts = urlsplit(url)
+    hold = Hold()
+    certificate = b""
     host, port = server(url)
     address = Address(at or host, port, transport_of(clock))
     path = parts.path or "/"

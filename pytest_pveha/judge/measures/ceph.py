@@ -79,7 +79,8 @@ def _longest_of_one_group(test: TestFacts, outages: list[ValuePeriod], begin: in
     ``NOT_LISTED``, any group may have been, so those times can join a group's periods for the upper bound.
     """
     unlisted = spells_of(test, INACTIVE_GROUPS, NOT_LISTED, until)
-    sure, possible = list(unlisted), list(unlisted)
+    sure = list(unlisted)
+    possible = list(unlisted)
     for lists in _lists_of_each_group(test):  # a group was inactive while one of its lists was current
         sure += spells_among(test, INACTIVE_GROUPS, lists, until)
         possible += spells_among(test, INACTIVE_GROUPS, lists | {NOT_LISTED}, until)

@@ -124,7 +124,8 @@ def time_away(guests: Iterable[HasSid], node: HasName) -> Measure:
 
 def judge_time_home(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return the seconds from the heal to the guest running on that node again."""
-    home, heal = _node(params), _heal(test)
+    home = _node(params)
+    heal = _heal(test)
     arrival = _first_ran_on(test, subject, heal, lambda node: node == home)
     if arrival is None:
         raise Inconclusive(f"{subject} was not seen to run on {home} after the heal")
@@ -150,7 +151,8 @@ def time_home(guests: Iterable[HasSid], node: HasName) -> Measure:
 
 def judge_time_to_leave(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return the seconds from the heal until HA calls the node online."""
-    node, heal = _node(params), _heal(test)
+    node = _node(params)
+    heal = _heal(test)
     back = next((change for change in _changes(test, f"node_status/{node}", "online") if change.high >= heal), None)
     if back is None:
         raise Inconclusive(f"HA was not seen to call {node} online after the heal")
@@ -259,7 +261,8 @@ def _final_nodes(test: TestFacts, group: Sequence[str]) -> set[str]:
 
     A guest that never moved was never recorded. It is still on the node that the others of its group came from.
     """
-    origins, destinations = set(), set()
+    origins = set()
+    destinations = set()
     has_unmoved_guest = False
     for sid in group:
         if changes := _seen_until_claim(test, f"service/{sid}"):

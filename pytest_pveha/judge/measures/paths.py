@@ -134,7 +134,8 @@ def _asked_and_unasked(test: TestFacts, params: Mapping[str, Any]) -> tuple[list
     if len(set(nodes)) < 2:
         raise Inconclusive("the claim names no two nodes, so there is no path between any")
     last_answers = {(path.peer, path.bmc): path for path in test.paths}
-    asked, unasked = [], []
+    asked = []
+    unasked = []
     for peer, bmc in product(nodes, nodes):
         if peer == bmc:
             continue

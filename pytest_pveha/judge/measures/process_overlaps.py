@@ -82,7 +82,8 @@ def _longest_silence(test: TestFacts, node: str, begin: int, end: int) -> int:
     """
     death = death_if_seen(test, node)
     answers = sorted((streak.first, streak.last_end) for streak in inside(test, node) if streak.answer == "good")
-    longest, silent_since = 0, begin
+    longest = 0
+    silent_since = begin
     # the made-up answer at ``end`` closes the last silence
     for answered_from, answered_until in [*answers, (end, end)]:
         silent_until = min(answered_from, end)

@@ -35,7 +35,8 @@ LEAST_LOAD: Final = 9 * SECOND
 UNSEEN: Final = 8 * SECOND
 """How much (ns) of a phase may lack writes: its last window ends in the next phase."""
 
-LEAST_DATA, LEAST_TIME = 2**30, 30 * SECOND
+LEAST_DATA = 2**30
+LEAST_TIME = 30 * SECOND
 """A rebuild of fewer bytes, or one seen for a shorter time (ns), consists mostly of peering and gives no rate."""
 
 _MIB: Final = 2**20
@@ -108,7 +109,8 @@ def rebuild_of(test: TestFacts) -> Rebuild:
     fault = test.fault()
     if fault is None or fault.before is None or fault.heal_at is None:
         raise Inconclusive("no fault was injected and healed")
-    broken_at, healed = fault.before, fault.heal_at
+    broken_at = fault.before
+    healed = fault.heal_at
     # the rebuild begins when the number of OSDs that are in falls
     for osds_in in changes(test, "ceph/in"):
         if broken_at < osds_in.high <= healed and _number(osds_in.new) < _number(osds_in.old):
@@ -311,12 +313,14 @@ class Writes:
         all_writes = self.took.total() + self.hung
         rank = (all_writes * percent + 99) // 100  # rounded up
         # a write that still hangs took at least a second, and has no upper bound
-        lower_bounds, upper_bounds = [(SECOND, self.hung)], []
+        lower_bounds = [(SECOND, self.hung)]
+        upper_bounds = []
         for step, count in self.took.items():  # ``took`` counts the writes in buckets of latency
             shortest, longest = latency.span(step)
             lower_bounds.append((shortest, count))
             upper_bounds.append((longest, count))
-        low, high = _ranked(lower_bounds, rank), _ranked(upper_bounds, rank)
+        low = _ranked(lower_bounds, rank)
+        high = _ranked(upper_bounds, rank)
         if low is None or high is None:
             return Measured(None, (low or 0) / 1e6, None, "ms", censored=True)
         return Measured((low + high) / 2e6, low / 1e6, high / 1e6, "ms")
@@ -402,7 +406,8 @@ def load_latency(*, during: bool) -> Measure:
 
 def judge_load_slowdown(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many times as long a write of the load took during the rebuild as before the fault."""
-    before, during = writes_in(test, BEFORE), writes_in(test, REBUILDING)
+    before = writes_in(test, BEFORE)
+    during = writes_in(test, REBUILDING)
     if min(before.took.total(), during.took.total()) < 2:
         raise Inconclusive("hardly any write of the load returned")
     ratio = write_ratio(before.mean, during.mean, "during the rebuild")

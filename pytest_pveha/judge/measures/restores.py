@@ -52,11 +52,13 @@ def judge_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any])
             return at_least(round(seconds * SECOND))
         if wait.outcome != "met" or wait.low is None or wait.high is None:
             raise Inconclusive(f"whether {mark} could not be told")
-        longest, shortest = max(0, wait.high - asked_low), max(0, wait.low - asked_high)
+        longest = max(0, wait.high - asked_low)
+        shortest = max(0, wait.low - asked_high)
         if fault.params.get("is_shared"):  # we can't tell how much the other restores have slowed it down
             shortest = 0
         if times and boot and boot.alone_since:  # it has waited for other copies, which may also have slowed its boot
-            longest, shortest = max(0, longest - boot.queued), round(times[0].low * SECOND)
+            longest = max(0, longest - boot.queued)
+            shortest = round(times[0].low * SECOND)
         times.append(between(min(shortest, longest), longest))
         remarks.append(f"{mark} after {seconds_up(longest):.1f} s")
 
@@ -178,7 +180,8 @@ def tier_restore(test: TestFacts, params: Mapping[str, Any]) -> TierRestore:
     sids = strings(params.get("guests"))
     if not sids:
         raise Inconclusive("the claim names no guest")
-    whole_times, copying = [], []
+    whole_times = []
+    copying = []
     for sid in sids:
         whole_times.append(judge_restore_time(test, sid, claims.get(sid, {})))
         # the first mark ends the copying; the others are about the start and the boot
@@ -232,10 +235,12 @@ def judge_backup_age(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     row = next((backup for backup in test.backups if backup.guest == subject), None)
     if row is None:
         raise Inconclusive(f"no backup of {subject} was looked for")
-    low, high = row.least, row.most
+    low = row.least
+    high = row.most
     if low > high:
         raise Inconclusive(f"how old the backup of {subject} is was not told")
-    low, high = max(0.0, low), max(0.0, high)
+    low = max(0.0, low)
+    high = max(0.0, high)
     return Measured((low + high) / 2, low, high, "s", about=row.volume)
 
 

@@ -56,7 +56,8 @@ def judge_round_trip(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     Raises:
         Inconclusive: a way was not measured, or nothing came back on it.
     """
-    percentiles, medians = {}, {}
+    percentiles = {}
+    medians = {}
     for echo in _echoes_of_ways(test, params):
         if not echo.times:
             raise _unanswered(echo)
@@ -122,7 +123,8 @@ def judge_packet_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     Raises:
         Inconclusive: a way was not measured, or pings may be blocked and no other way lost any.
     """
-    blocked, measured = [], []
+    blocked = []
+    measured = []
     for echo in _echoes_of_ways(test, params):
         if echo.times or echo.link_down:
             measured.append(echo)
@@ -162,7 +164,8 @@ def judge_ring_latency(test: TestFacts, subject: str, params: Mapping[str, Any])
             raise Inconclusive(f"corosync on {echo.source} does not say how far {echo.target} is")
         echoes[f"{echo.source} → {echo.target}"] = echo
     slowest = max(echoes, key=lambda way: echoes[way].ring_average or 0.0)
-    average, longest = echoes[slowest].ring_average or 0.0, echoes[slowest].ring_longest
+    average = echoes[slowest].ring_average or 0.0
+    longest = echoes[slowest].ring_longest
     about = slowest if longest is None else f"{slowest}, the highest average {number(longest)} ms"
     return Measured(average, average, average, "ms", about=f"{about}; the slowest of {len(echoes)} ways")
 
@@ -189,7 +192,8 @@ def _echoes_of_ways(test: TestFacts, params: Mapping[str, Any]) -> list[Echo]:
     if not ways:
         raise Inconclusive("the claim names no way between rooms")
 
-    echoes, unmeasured = [], []
+    echoes = []
+    unmeasured = []
     for source, target in ways:
         on_way = [echo for echo in test.echoes if (echo.source, echo.target) == (source, target)]
         if not on_way:
@@ -226,8 +230,10 @@ def _percentile(ordered: Sequence[float], share: float) -> _Estimate:
 
     If the sample is too small, there is no upper bound. For a share of 99 % it needs 368 values.
     """
-    count, risk_per_side = len(ordered), (1 - SURE) / 2
-    low, high = ordered[0], None
+    count = len(ordered)
+    risk_per_side = (1 - SURE) / 2
+    low = ordered[0]
+    high = None
     chance = 0.0  # that at most ``rank`` of the values lie below the true percentile
     for rank, value in enumerate(ordered):
         chance += _binomial(count, rank, share)

@@ -100,7 +100,8 @@ def _between_outages(test: TestFacts, subject: str) -> list[Span]:
     all_outages = []
     for probe in test.probes(subject):
         all_outages += outages_of(test, probe)
-    begins, last_end = [0], None
+    begins = [0]
+    last_end = None
     for outage in sorted(all_outages, key=lambda outage: outage.start_high):
         if last_end is not None and outage.start_high - last_end >= APART:
             begins.append(outage.start_high)
@@ -134,7 +135,8 @@ def _spared(test: TestFacts, subject: str, moment: int) -> list[str]:
     service = (test.scene.services or {}).get(subject)
     if service is None:
         return []
-    lost, homes = _lost(test, moment), scene.running(test)
+    lost = _lost(test, moment)
+    homes = scene.running(test)
     spared = []
     for sid in service.members:
         guest_and_its_nodes = {sid, homes.get(sid), *history.places(test, sid, moment)}
@@ -167,7 +169,8 @@ def _downtime(test: TestFacts, subject: str, since: int, until: int) -> Measured
     peoples_work = _work_on_members(test, subject, since)
     certainly_down = worst_gap = 0
     possibly_down: list[Span] = []
-    is_still_down, why_unbounded = False, ""
+    is_still_down = False
+    why_unbounded = ""
     for probe, streaks in test.probes(subject).items():
         probe_downtime = 0
         for outage in outages_of(test, probe):

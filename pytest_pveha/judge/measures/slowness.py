@@ -146,13 +146,15 @@ def answer_ratio(before: tuple[int, int, int], after: tuple[int, int, int]) -> M
 
     A time below ``QUICK`` (10 ms) counts as that, because nobody notices a difference there.
     """
-    old, new = Median(*before), Median(*after)
+    old = Median(*before)
+    new = Median(*after)
     medians = f"half of the responses within {_ms(old.value)} before, {_ms(new.value)} after"
 
     def ratio(new_time: int, old_time: int) -> float:
         return max(QUICK, new_time) / max(QUICK, old_time)
 
-    low, high = ratio(new.low, old.high), ratio(new.high, old.low)
+    low = ratio(new.low, old.high)
+    high = ratio(new.high, old.low)
     return Measured(ratio(new.value, old.value), low, high, "times", about=medians)
 
 

@@ -22,7 +22,8 @@ def judge_unconfirmed_steps(test: TestFacts, subject: str, params: Mapping[str, 
     steps = strings(params.get("steps"))
     if not steps:
         raise Inconclusive("the claim names no step")
-    missing, durations = [], []
+    missing = []
+    durations = []
     for step in steps:
         if is_done(test, step):
             durations.append(f"{step} {between(*taken(test, step))}")
@@ -50,5 +51,6 @@ def is_done(test: TestFacts, step: str) -> bool:
 
 def taken(test: TestFacts, step: str) -> tuple[int, int]:
     """Return the least and the greatest time (ns) from the request for the step to its confirmation."""
-    asked, answer = test.asks[step], test.answers[step]
+    asked = test.asks[step]
+    answer = test.answers[step]
     return max(0, answer.low - asked), max(0, answer.high - asked)

@@ -77,7 +77,9 @@ def worst_lost_span(guests: Iterable[HasSid]) -> Measure:
 def judge_older_than_told(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return by how many seconds the replica is older than its job said before the fault; 0 if it isn't."""
     replica = _replica(test, subject)
-    promised, actual = replica.old or "", replica.new  # epoch seconds: by the job, and by the replica's snapshot
+    # epoch seconds: by the job, and by the replica's snapshot
+    promised = replica.old or ""
+    actual = replica.new
     if not (promised.isdigit() and actual.isdigit()) or promised == "0":
         raise Inconclusive(f"when {subject} was replicated last its job did not say")
     late = float(max(0, int(promised) - int(actual)))

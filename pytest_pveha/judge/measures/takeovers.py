@@ -57,7 +57,8 @@ def judge_not_before_death(test: TestFacts, subject: str, params: Mapping[str, A
         if start_high < dead_low:
             return Measured(None, seconds_down(effect_low - dead_high), seconds_up(start_high - dead_low), "s")
         raise Inconclusive(f"where and since when {subject} runs was not seen on the nodes themselves")
-    margin_low, margin_high = start_low - dead_high, start_high - dead_low
+    margin_low = start_low - dead_high
+    margin_high = start_high - dead_low
     middle = seconds_down((margin_low + margin_high) // 2)
     return Measured(middle, seconds_down(margin_low), seconds_up(margin_high), "s")
 

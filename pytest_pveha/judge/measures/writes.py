@@ -158,7 +158,8 @@ def _span_of_lost_writes(test: TestFacts, subject: str) -> float | None:
 
 def _wrote_until(test: TestFacts, subject: str, check: LedgerCheck) -> int:
     """Return by when the checked boot ("life") stopped writing. On an isolated node, that may be after the fault."""
-    fault, life = test.fault(), _life_named(test, subject, check.of)
+    fault = test.fault()
+    life = _life_named(test, subject, check.of)
     if fault is None or fault.bounds is None or life is None or check.last_ack is None:
         return check.answered
     _, fault_by = fault.bounds
@@ -236,7 +237,8 @@ def judge_data_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) ->
         raise Inconclusive(f"when the last write of {subject} that is left was made cannot be told")
     kept_low, kept_high = life.ours(check.kept_ack)  # when the last surviving write was acknowledged
     if copy:
-        least, most = max(0, check.asked - kept_high), max(0, check.asked - kept_low)
+        least = max(0, check.asked - kept_high)
+        most = max(0, check.asked - kept_low)
         return Measured(None, seconds_down(least), seconds_up(most), "s")
 
     fault = test.fault()
@@ -339,7 +341,8 @@ def _gaps_in_words(test: TestFacts, subject: str, begin: int) -> str:
             gaps.update(reading.gaps)
     if not gaps.total():
         return ""
-    half, most = _percentile(gaps, 0.5), _percentile(gaps, 0.99)
+    half = _percentile(gaps, 0.5)
+    most = _percentile(gaps, 0.99)
     return f"of {gaps.total()} writes half came within {half:.2f} s of the one before, 99 % within {most:.2f} s"
 
 
@@ -449,7 +452,8 @@ def _clock_offset(readings: list[WritesReading]) -> tuple[int, int]:
     readings narrow the bounds as long as they agree, with an allowance for the clocks' different rates (``slew``).
     """
     first_uptime = readings[0].uptime or 0
-    low, high = -NEVER, NEVER
+    low = -NEVER
+    high = NEVER
     for reading in readings:
         uptime = reading.uptime or 0
         slew = round(abs(uptime - first_uptime) * RATE)
@@ -457,7 +461,8 @@ def _clock_offset(readings: list[WritesReading]) -> tuple[int, int]:
         narrower_high = min(high, reading.answered - uptime + slew)
         if narrower_low > narrower_high:
             break
-        low, high = narrower_low, narrower_high
+        low = narrower_low
+        high = narrower_high
     return low, high
 
 
@@ -587,7 +592,8 @@ def write_ratio(before: tuple[float, float], after: tuple[float, float], word: s
 
     ``word`` names the later time in the remark.
     """
-    (old, old_error), (new, new_error) = before, after
+    (old, old_error) = before
+    (new, new_error) = after
     value = new / old if old else None
     low = max(0.0, new - new_error) / (old + old_error)
     high = (new + new_error) / (old - old_error) if old > old_error else None

@@ -23,7 +23,8 @@ from pytest_pveha.terms.finding import Premise
 )
 def late_returns(test: TestFacts) -> Iterator[Breach]:
     """Each node is back in the cluster in the time that the site may take to settle, counted from the last heal."""
-    nodes, settle = scene.nodes(test), test.scene.settle
+    nodes = scene.nodes(test)
+    settle = test.scene.settle
     if settle is None or not any(guest.ha for guest in test.scene.guests.values()):
         raise NoSubject  # without HA there may be no Proxmox VE that tells who is in the cluster
     last_look = max((seen.high for seen in test.seen), default=0)

@@ -26,12 +26,14 @@ def check_approval(run_dir: Path, approvers: str | None) -> tuple[list[str], lis
         approvers: who may approve, as the text of an allowed_signers file that the reader didn't get with the run.
     """
     approval = _approval(run_dir)
-    plan, signature = run_dir / PLAN, run_dir / f"{PLAN}{SUFFIX}"
+    plan = run_dir / PLAN
+    signature = run_dir / f"{PLAN}{SUFFIX}"
     if approval is None:
         return [], _findings_without_approval([plan, signature], is_expected=approvers is not None)
     if missing := [path.name for path in (plan, signature) if not is_plain_file(path)]:
         return [], [SealFinding("approval", name, "is missing, but the run names an approval") for name in missing]
-    approver, key = str(approval.get("approved_by")), str(approval.get("key"))
+    approver = str(approval.get("approved_by"))
+    key = str(approval.get("key"))
     plan_content = plan.read_bytes()
     if approval.get("plan_digest") != (digest := f"sha256:{hashlib.sha256(plan_content).hexdigest()}"):
         text = f"has the digest {digest}, but the approved plan has {approval.get('plan_digest')}"

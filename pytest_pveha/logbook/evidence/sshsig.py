@@ -224,7 +224,8 @@ def _keygen(*words: str | bytes, text: bytes = b"", agent: str | None = None) ->
     if agent is not None and "SSH_AUTH_SOCK" in os.environ:
         environment["SSH_AUTH_SOCK"] = os.environ["SSH_AUTH_SOCK"]
     with ExitStack() as files:
-        command, descriptors = ["ssh-keygen"], []
+        command = ["ssh-keygen"]
+        descriptors = []
         for word in words:
             if isinstance(word, bytes):
                 file = files.enter_context(os.fdopen(linux.memfd_create(), "wb", buffering=0))
@@ -359,7 +360,8 @@ def _from_pem(raw: bytes) -> bytes:
         key = serialization.load_pem_private_key(raw, password=None)
     if not isinstance(key, ed25519.Ed25519PrivateKey | ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey):
         raise ValueError("only Ed25519, ECDSA and RSA can")
-    encoding, form = serialization.Encoding.PEM, serialization.PrivateFormat.OpenSSH
+    encoding = serialization.Encoding.PEM
+    form = serialization.PrivateFormat.OpenSSH
     return key.private_bytes(encoding, form, serialization.NoEncryption())
 
 
@@ -498,7 +500,8 @@ def _string_at(data: bytes, offset: int) -> tuple[bytes, int]:
 
 def _strings(data: bytes) -> list[bytes]:
     """Split the data into its strings. Raises ValueError if anything else follows them."""
-    parts, offset = [], 0
+    parts = []
+    offset = 0
     while offset < len(data):
         part, offset = _string_at(data, offset)
         parts.append(part)

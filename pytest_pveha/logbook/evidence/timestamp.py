@@ -234,7 +234,8 @@ def _complaint(errors: bytes) -> str:
     error_lines = list(_ERROR.finditer(text))
     if not error_lines:
         return text.strip().rpartition("\n")[2] or "openssl gives no reason"
-    reason, detail = error_lines[-1]["reason"], error_lines[-1]["more"].removeprefix("Verify error:").strip()
+    reason = error_lines[-1]["reason"]
+    detail = error_lines[-1]["more"].removeprefix("Verify error:").strip()
     meaning = _MEANINGS.get(reason, reason)
     return f"{meaning} ({detail})" if detail else meaning
 

@@ -152,7 +152,8 @@ def verify_run(
         # each ``in_…`` has the findings about one part, and the name before it that part's lines in the report
         verdict, in_verdict = _check_verdict(run_dir, rejudge, lacking) if rejudge else _check_sources(run_dir)
         simulated, in_marker = _check_simulated(run_dir)
-        seal, (approval, in_approval) = seal_check.result(), approval_check.result()
+        seal = seal_check.result()
+        (approval, in_approval) = approval_check.result()
         timestamp, in_timestamp = timestamp_check.result()
     again = recompute(run_dir) if recompute and not in_verdict else Recomputation()
     findings = (*in_manifest, *seal.findings, *in_timestamp, *in_verdict, *in_marker, *in_approval, *again.findings)
@@ -228,7 +229,8 @@ def _check_seal(run_dir: Path, readers_signers: Path | None, fingerprint: str | 
     try:
         if not is_plain_file(run_dir / MANIFEST):
             raise BadSignature("there is no MANIFEST that it could belong to")
-        manifest, armored = (run_dir / MANIFEST).read_bytes(), signature.read_bytes().decode()
+        manifest = (run_dir / MANIFEST).read_bytes()
+        armored = signature.read_bytes().decode()
         if fingerprint is not None:
             key = sshsig.intact(manifest, armored).fingerprint
             return _good(key, doubt="" if key == fingerprint else OTHER_SIGNER)
@@ -303,7 +305,9 @@ def _check_sources(record: Path) -> tuple[list[str], list[SealFinding]]:
     """
     if not is_plain_file(record / SOURCES):
         return [], []
-    site_folder, sources = record.resolve().parent.parent, sources_of(record)  # a record is in SITE/acceptance/NAME
+    # a record is in SITE/acceptance/NAME
+    site_folder = record.resolve().parent.parent
+    sources = sources_of(record)
     absent = [name for name in sources if not (site_folder / name).is_dir()]
     findings = [
         SealFinding("changed", f"../../{name}", "was changed after the record was made of it")

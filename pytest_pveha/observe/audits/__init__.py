@@ -97,7 +97,8 @@ def audit(scene: Scene) -> list[tuple[Audit, Answer]]:
 
     The audits of this folder share one read cache (a pass). The others may measure times, so they get none.
     """
-    site, answers = scene.observer.site, []
+    site = scene.observer.site
+    answers = []
     shared_reads = Pass(site.clock)
     for each_audit in _after_every_test():
         if each_audit.of_proxmox and not site.cluster.proxmox:

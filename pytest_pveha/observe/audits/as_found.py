@@ -15,7 +15,8 @@ from pytest_pveha.observe.state.attribution import set_by_people, settings_as_le
 from pytest_pveha.terms.finding import Code, Finding, define
 from pytest_pveha.terms.requests import OPTION
 
-STARTS, PAUSE = 120.0, 5.0
+STARTS = 120.0
+PAUSE = 5.0
 """Seconds that a node may need after its boot until all its units run; seconds between two looks until then."""
 
 NOT_RESTORED = define(
@@ -64,7 +65,8 @@ def _configuration(scene: Scene) -> Answer:
 
     A node that has just booted gets a while to start its units and to copy corosync.conf.
     """
-    found, observer = scene.found.configuration, scene.observer
+    found = scene.found.configuration
+    observer = scene.observer
     if not scene.found.configured_at:
         return cant_tell("what is configured was not recorded when the run began")
     if not found:  # such as a cluster without systemd

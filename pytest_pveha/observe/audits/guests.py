@@ -76,7 +76,8 @@ def _services(scene: Scene) -> Answer:
     A service whose state others have configured since the run began may still be on its way.
     """
     manager = scene.observer.site.cluster.manager()
-    wanted, wanted_at_first = _wanted(scene), scene.found.wanted
+    wanted = _wanted(scene)
+    wanted_at_first = scene.found.wanted
     expected = {
         sid: "stopped" if state == "disabled" else state
         for sid, state in wanted.items()

@@ -37,7 +37,8 @@ def _news(scene: Scene) -> Answer:
 
 def _gaps(scene: Scene) -> list[str]:
     """Return the nodes whose journal has a gap: another node was reset, but their corosync logged no member leaving."""
-    site, earlier_boot_ids = scene.observer.site, scene.before.boot_ids
+    site = scene.observer.site
+    earlier_boot_ids = scene.before.boot_ids
     rebooted = {
         node.name for node in site.nodes if earlier_boot_ids.get(node.name) not in (None, scene.processes(node).boot_id)
     }

@@ -43,7 +43,8 @@ def ask_any_node[T](observer: Observer, ask: Callable[[Node], T], but: Iterable[
     without power: a dead node answers only by a timeout. The site is watched between two tries: after the loss of
     Ceph's manager, every node lets a question for it time out.
     """
-    avoided, memory = frozenset(but), observer.ceph_memory
+    avoided = frozenset(but)
+    memory = observer.ceph_memory
     trouble = []
     for node in sorted(
         observer.site.nodes, key=lambda node: (_lost(observer, node), memory.is_mute(node.name), node.name in avoided)

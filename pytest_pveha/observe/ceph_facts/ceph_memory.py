@@ -23,7 +23,8 @@ class CephMemory:
     def saw_map(self, epoch: int, asked: int, answered: int) -> None:
         """The OSD map had that epoch, between these moments (mono ns)."""
         if epoch != self._epoch:
-            self._epoch, self._since = epoch, answered
+            self._epoch = epoch
+            self._since = answered
         self._asked = asked
 
     def unchanged_for(self, epoch: int) -> float:

@@ -167,7 +167,8 @@ def without(ceph: CephMap, osds: Iterable[int], *, noout: bool = False) -> Predi
     stays_in = lost if noout else _not_marked_out(ceph, lost)
     damage = _damage(ceph, lost, stays_in)
     usable = frozenset(osd for osd in ceph.up - lost if ceph.osd_map.osds[osd].in_)
-    why_no_place, rebuilt_pools = [], []
+    why_no_place = []
+    rebuilt_pools = []
     for pool in _pools_in(ceph, damage.copies_to_rebuild):
         if why := _why_no_room(ceph, pool, usable):
             why_no_place.append(why)
@@ -197,7 +198,9 @@ def _damage(ceph: CephMap, lost: frozenset[int], stays_in: frozenset[int]) -> _D
 
     Also count the copies to rebuild in each pool. Those on ``stays_in`` don't count: Ceph won't mark these OSDs out.
     """
-    damage, live, marked_out = _Damage(), ceph.up - lost, lost - stays_in
+    damage = _Damage()
+    live = ceph.up - lost
+    marked_out = lost - stays_in
     for pg in ceph.pgs:
         pool = ceph.osd_map.pools.get(pg.pool)
         live_copies = [osd for osd in pg.acting if osd in live]
@@ -436,7 +439,8 @@ def _shares(weights: Mapping[str, float], size: int) -> dict[str, float]:
     Copies are shared by weight. A domain holds at most one, so its excess goes to the other domains.
     """
     shares: dict[str, float] = {}
-    copies_left, uncapped = float(size), {name: weight for name, weight in weights.items() if weight > 0}
+    copies_left = float(size)
+    uncapped = {name: weight for name, weight in weights.items() if weight > 0}
     while uncapped:
         total = sum(uncapped.values())
         capped = [name for name, weight in uncapped.items() if copies_left * weight / total >= 1]

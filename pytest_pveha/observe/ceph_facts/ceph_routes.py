@@ -41,7 +41,8 @@ class RoutedNetwork:
 
     def _reached(self, start: str, without: Collection[str]) -> set[str]:
         """Return the nodes that ``start`` reaches, hop by hop, if those in ``without`` forward nothing."""
-        reached, waiting = {start}, [start]
+        reached = {start}
+        waiting = [start]
         while waiting:
             for neighbour in self.neighbours.get(waiting.pop(), ()):
                 if neighbour not in reached and neighbour not in without:

@@ -170,7 +170,8 @@ def _targets_by_guest(
     facts: MobilityFacts, leaving: Sequence[str], targets: Sequence[str]
 ) -> tuple[dict[str, list[str]], dict[str, str]]:
     """Return the possible targets of each guest that has any, and why each of the others can't leave."""
-    targets_by_guest, immovable = dict[str, list[str]](), dict[str, str]()
+    targets_by_guest = dict[str, list[str]]()
+    immovable = dict[str, str]()
     for sid in leaving:
         obstacle_by_target = {target: next(against_move(facts, sid, target), None) for target in targets}
         if possible := [target for target in targets if obstacle_by_target[target] is None]:
@@ -230,7 +231,8 @@ def _fit(
 
     The second attempt ignores ``preferred``. The third also counts only the memory that each VM really holds.
     """
-    state, bytes_by_guest = facts.state, dict[str, int]()
+    state = facts.state
+    bytes_by_guest = dict[str, int]()
     for group in choices:
         bytes_by_guest |= {sid: needs(state.guests[sid]) for sid in group}
     moves = _place(state, choices, bytes_by_guest, room, services, preferred)
@@ -264,7 +266,8 @@ class _Packing:
             moves, no_room = self.without(stopped)
         for_memory = tuple(chain(*stopped))
         # ``elsewhere`` has the guests that stop on a target, each with that node
-        shutdowns, elsewhere = dict(immovable), dict[str, str]()
+        shutdowns = dict(immovable)
+        elsewhere = dict[str, str]()
         for sid in for_memory:
             home = self.facts.state.running[sid]
             if home == self.node:
@@ -277,13 +280,15 @@ class _Packing:
 
     def without(self, stopped: Collection[Group], headroom: float = 0.0) -> _Placement:
         """Place the other guests as if ``stopped`` were shut down, and keep ``headroom`` of each target free."""
-        state, memory = self.facts.state, dict(self.facts.state.memory)
+        state = self.facts.state
+        memory = dict(self.facts.state.memory)
         for sid in chain(*stopped):
             # a shutdown on a target frees memory there
             if (home := state.running[sid]) != self.node:
                 total, used = memory[home]
                 memory[home] = total, used - self._held(sid)
-        free, room = free_memory(memory), {}
+        free = free_memory(memory)
+        room = {}
         for target, reserved in self.reserved.items():
             total, _ = memory.get(target, (0, 0))
             room[target] = free.get(target, 0) - reserved - round(headroom * total)
@@ -321,7 +326,8 @@ class _Packing:
 
     def _on_targets(self, allowed: Collection[str]) -> list[Group]:
         """Return those of the guests that run on a target. A member of a service stays, because its peers may move."""
-        state, members = self.facts.state, set(chain(*self.services))
+        state = self.facts.state
+        members = set(chain(*self.services))
         targets = state.memory.keys() & chain(*self.choices.values())
         sids = sorted((state.guests.keys() & allowed) - members)
         return [(sid,) for sid in sids if state.running.get(sid) in targets]
@@ -332,7 +338,8 @@ class _Packing:
         Their guests must be ``allowed``, have no HA, and be able to start again. The nodes must not need them, as a
         name server for example, while the guests in ``down`` are off too.
         """
-        facts, state = self.facts, self.facts.state
+        facts = self.facts
+        state = self.facts.state
         without_ha = allowed - state.ha.services.keys()
         bytes_by_group = {}
         for group in groups:
@@ -402,7 +409,8 @@ def _place(
     """
     sizes = {group: sum(needed[sid] for sid in group) for group in choices}
     totals = {node: total for node, (total, _) in state.memory.items()}
-    free_bytes, moves = dict(room), dict[str, str]()
+    free_bytes = dict(room)
+    moves = dict[str, str]()
 
     def possible_targets(group: Group) -> list[str]:
         largest = max(needs(state.guests[sid]) for sid in group)  # QEMU asks for all of it at once
@@ -478,7 +486,9 @@ def _must_stay(facts: MobilityFacts, sid: str) -> bool:
     state = facts.state
     if sid in state.running:
         return False
-    home, hardware, storages = state.ha.services[sid].node, facts.hardware(sid), state.storages()
+    home = state.ha.services[sid].node
+    hardware = facts.hardware(sid)
+    storages = state.storages()
     # A replica may be older than the disk, and the way home would overwrite the disk with it.
     is_tied_to_home = any(any(obstacles(hardware, home, node, storages, replicas=list)) for node in state.ha.nodes)
     return is_tied_to_home or any(left_behind(facts.volumes(sid), storages, has_replicas=False))

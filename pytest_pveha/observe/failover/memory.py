@@ -206,7 +206,8 @@ def unplaced(
     Args:
         allowed: guest → the only nodes that it may run on. A guest that is missing may run on any.
     """
-    free_bytes, left_over = dict(room), []
+    free_bytes = dict(room)
+    left_over = []
     for sid in sorted(sizes, key=lambda sid: (-sizes[sid], sid)):
         size = sizes[sid]
         candidates = {node: free for node, free in free_bytes.items() if node in (allowed or {}).get(sid, free_bytes)}

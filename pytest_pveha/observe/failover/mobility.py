@@ -86,7 +86,8 @@ class MobilityFacts(Protocol):
 
 def against_move(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveObstacle]:
     """Yield why the guest can't spend some time on that node. Local disks are never copied."""
-    state, hardware = facts.state, facts.hardware(sid)
+    state = facts.state
+    hardware = facts.hardware(sid)
     home = state.running[sid]
     yield from _rules(state, sid, node)
     yield from obstacles(hardware, home, node, state.storages(), lambda: state.replicas(sid))
@@ -108,7 +109,8 @@ def against_migration(facts: MobilityFacts, sid: str, node: str) -> Iterator[Mov
 
 def against_relocation(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveObstacle]:
     """Yield the obstacles to a stay on that node that apply to both a live migration and a restart there."""
-    state, hardware = facts.state, facts.hardware(sid)
+    state = facts.state
+    hardware = facts.hardware(sid)
     home = state.running[sid]
     if one_way(state.versions(), home, node) and not facts.returns_updated:
         why = f"it can't migrate to {node} and back while the cluster is half upgraded"
@@ -256,7 +258,8 @@ def routed_bridges(facts: MobilityFacts, sid: str) -> list[str]:
 
     Rented servers usually route (Administration Guide: "Routed Configuration", "Masquerading (NAT) with iptables").
     """
-    home, hardware = facts.state.running[sid], facts.hardware(sid)
+    home = facts.state.running[sid]
+    hardware = facts.hardware(sid)
     private = facts.private_bridges(home)
     routed = {bridge for bridge, gateway in hardware.gateways if gateway in facts.addresses(home, bridge)}
     for bridge in {nic.link.bridge for nic in hardware.nics} & private:

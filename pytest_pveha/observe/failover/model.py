@@ -125,7 +125,8 @@ class StartTrouble:
 
 def failover(state: FailoverState, loss: LostParts) -> dict[str, GuestOutcome]:
     """Predict what becomes of each guest of the lost or emptied nodes. Those that HA moves come first, in its order."""
-    ha, gone = state.ha, loss.nodes | loss.emptied
+    ha = state.ha
+    gone = loss.nodes | loss.emptied
     outcomes = _moved(state, loss)
     may_start = [outcome for outcome in outcomes.values() if outcome.fate == "restarts" or not outcome.certain]
     outcomes |= _with_memory(state, gone, may_start)
@@ -142,7 +143,8 @@ def failover(state: FailoverState, loss: LostParts) -> dict[str, GuestOutcome]:
 
 def _moved(state: FailoverState, loss: LostParts) -> dict[str, GuestOutcome]:
     """Return the outcome of each running guest that HA or the operator moves, as if there were enough memory."""
-    ha, gone = state.ha, loss.nodes | loss.emptied
+    ha = state.ha
+    gone = loss.nodes | loss.emptied
     if loss.by_operator:
         remaining_nodes = tuple(sorted(ha.nodes.keys() - gone))
         moved = (sid for sid in ha.recovered_from(gone) if sid in state.running)
@@ -168,7 +170,9 @@ def _placed(
 
     ``place`` has the nodes that HA may choose first, and ``allowed`` all that it may try after a failed start.
     """
-    home, chosen, possible = state.running[sid], sorted(place.nodes - {NOWHERE}), sorted(allowed - {NOWHERE})
+    home = state.running[sid]
+    chosen = sorted(place.nodes - {NOWHERE})
+    possible = sorted(allowed - {NOWHERE})
     if not chosen:
         return GuestOutcome(sid, home, "no-node", why=_why_no_node(state.ha, sid))
     outcome = GuestOutcome(
@@ -224,7 +228,8 @@ def suitable(state: FailoverState, sid: str) -> frozenset[str]:
     A rival is a guest that an HA rule keeps apart from it. The nodes on which HA would recover the guest count even if
     they lack something: that is for the test to find.
     """
-    ha, home = state.ha, state.ha.services[sid].node
+    ha = state.ha
+    home = state.ha.services[sid].node
     rivals_nodes = ha.closed_to(sid)
     recovery_nodes = options(ha, [home]).get(sid, frozenset()).difference(rivals_nodes)
     others = [node for node in ha.nodes if node not in {*rivals_nodes, *recovery_nodes, home}]

@@ -140,9 +140,11 @@ def places(ha: HaState, lost: Collection[str]) -> dict[str, RecoveryTarget]:
     counting_modes = (True, False) if ha.counts_others is None else (ha.counts_others,)
     to_fence = sorted({ha.services[sid].node for sid in sids})
     if len(to_fence) <= 3:
-        fence_orders, why_unknowable = list(_rounds(to_fence)), recovery.unknowable(sids)
+        fence_orders = list(_rounds(to_fence))
+        why_unknowable = recovery.unknowable(sids)
     else:  # more nodes have too many orders, so only the rules narrow the result
-        fence_orders, why_unknowable = [[tuple(to_fence)]], recovery.unknowable(sids) or _ORDER
+        fence_orders = [[tuple(to_fence)]]
+        why_unknowable = recovery.unknowable(sids) or _ORDER
     targets: dict[str, RecoveryTarget] = {}
     for rounds in fence_orders:
         order = [sid for nodes in rounds for sid in ha.recovered_from(nodes)]
@@ -257,7 +259,8 @@ class _Recovery:
             why_unsure = unknown or _TIED
             targets[sid] = RecoveryTarget(nodes, likely_node, why_unsure if len(nodes) > 1 else "")
             if unknown or len(steps) > MOST_COURSES:  # from now on, follow only the likely course
-                unknown, steps = why_unsure, steps[:1]
+                unknown = why_unsure
+                steps = steps[:1]
             courses = [_after(course, sid, size, node) for course, node in steps]
         return targets
 

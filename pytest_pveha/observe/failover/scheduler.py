@@ -11,12 +11,15 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-BASIC, STATIC, DYNAMIC = "basic", "static", "dynamic"
+BASIC = "basic"
+STATIC = "static"
+DYNAMIC = "dynamic"
 
 _WEIGHTS: Final = (1.0, 2.0, 5.0, 10.0)
 """Of the nodes' average and highest CPU load, and of their average and highest memory load."""
 _TIE: Final = 1e-9
-_CPU, _MEMORY = 0, 1
+_CPU = 0
+_MEMORY = 1
 
 
 @dataclass(frozen=True, slots=True)

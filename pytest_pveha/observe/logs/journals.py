@@ -90,7 +90,8 @@ def _dated(lines: list[JournalLine], ahead: ClockOffset, begin: float, end: floa
 
     A node that boots may have a wrong clock for a while. What it logs meanwhile gets the time of the line before.
     """
-    last_plausible, dated = begin, []
+    last_plausible = begin
+    dated = []
     for line in lines:
         at = line.at - ahead.offset
         if begin <= at <= end + ahead.error:

@@ -62,7 +62,9 @@ _CHECK_LINKS = "Run “corosync-cfgtool -s” on {subject}, and check its corosy
 _READ_HA = "Run “journalctl -u pve-ha-crm -u pve-ha-lrm -u pve-cluster” on {subject} for that time"
 _READ_WATCHDOG = "Run “journalctl -u watchdog-mux -u pve-ha-lrm -u corosync” on {subject} to see what held HA up"
 
-ALWAYS, UNPLANNED, NEVER = "always", "unplanned", "never"
+ALWAYS = "always"
+UNPLANNED = "unplanned"
+NEVER = "never"
 """When lines are an early warning. ``UNPLANNED``: unless a node left or joined the cluster then, as in planned work.
 ``NEVER``: healthy nodes write them, or another check is about them."""
 
@@ -516,7 +518,8 @@ def unexpected(
     Args:
         named: for each kind the nodes that its lines in any journal are about; by default those in these lines.
     """
-    declared, lines = list(declared), list(lines)
+    declared = list(declared)
+    lines = list(lines)
     named = _named(lines) if named is None else named
     findings = []
     for headline in HEADLINES.values():

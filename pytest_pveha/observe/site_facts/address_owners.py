@@ -23,7 +23,8 @@ class AddressOwners:
     """
 
     def __init__(self, site: Site, copies: Collection[str]) -> None:
-        self._site, self._copies = site, copies
+        self._site = site
+        self._copies = copies
         self._owners: dict[str, list[str]] = {}
 
     def of(self, address: str, node: str) -> list[str]:

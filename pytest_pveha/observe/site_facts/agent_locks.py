@@ -63,11 +63,13 @@ def _locked_for(observer: Observer, manager: Manager, node: str) -> float:
     The member with the lowest node id decides that. It counts from the last renewal, but anew after its pmxcfs has
     started or rejoined, and has fetched the cluster's data (``SYNCED`` seconds later).
     """
-    site, ids = observer.site, observer.site.cluster.node_ids()
+    site = observer.site
+    ids = observer.site.cluster.node_ids()
     deciding_node = min(_members(observer), key=lambda name: ids.get(name, 0), default=node)
     if (lock := read_agent_lock(site.nodes[deciding_node], node)) is None:
         return 0.0
-    now, joined = site.clock.now(), observer.change(f"membership/{deciding_node}")
+    now = site.clock.now()
+    joined = observer.change(f"membership/{deciding_node}")
     member_for = now.utc / SECOND - observer.opened
     if joined is not None:
         _, first_seen = joined

@@ -56,10 +56,13 @@ def newest_backups(site: Site, sids: Iterable[str]) -> Listed:
     Args:
         sids: the guests for which the other storages are read, and whose backups are told from those of others.
     """
-    configured, sids = site.backups, list(sids)
-    listed, max_age = Listed(), 0.0
+    configured = site.backups
+    sids = list(sids)
+    listed = Listed()
+    max_age = 0.0
     if configured is not None:
-        listed, max_age = listed_on(site, configured, sids), configured.block.max_age
+        listed = listed_on(site, configured, sids)
+        max_age = configured.block.max_age
     oldest_recent = site.clock.now().utc / SECOND - max_age
     have_recent = {sid for sid, backup in listed.newest.items() if backup.taken >= oldest_recent}
     if wanted := [sid for sid in sids if sid not in have_recent]:

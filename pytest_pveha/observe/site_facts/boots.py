@@ -63,7 +63,9 @@ def read_boot_time(node: Node, clock: Clock) -> BootTime:
 
 def learn_boot_times(observer: Observer, names: Iterable[str]) -> dict[str, float]:
     """Read and remember these nodes' boot times while they are up. Return the seconds of those that are known."""
-    site, known, names = observer.site, observer.boot_seconds, sorted(names)
+    site = observer.site
+    known = observer.boot_seconds
+    names = sorted(names)
     for name in names:
         if name in known or name in site.cluster.shunned:
             continue

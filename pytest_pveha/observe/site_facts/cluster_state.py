@@ -224,7 +224,9 @@ class ClusterState:
     @cached_property
     def ha(self) -> HaState:
         """What HA's choice of a node depends on: usable nodes, services, rules, guests' sizes and the scheduler."""
-        manager, rules, crs = self.manager, self.site.cluster.ha_rules(), self._options.get("crs", {})
+        manager = self.manager
+        rules = self.site.cluster.ha_rules()
+        crs = self._options.get("crs", {})
         crs_settings = crs if isinstance(crs, dict) else options_of(crs)
         mode = crs_settings.get("ha") or BASIC
         running_without_ha = {
@@ -381,7 +383,8 @@ class ClusterState:
     def votes(self) -> VoteCount:
         """The votes of the online nodes and of a connected quorum device, and how many are needed for quorum."""
         configured = self.site.cluster.votes()
-        total, device = sum(configured.values()), self.device
+        total = sum(configured.values())
+        device = self.device
         device_votes = 0 if device is None else corosync.device_votes(device.algorithm, total)
         needed = (total + device_votes) // 2 + 1
         if len(configured) == 2 and device is None:

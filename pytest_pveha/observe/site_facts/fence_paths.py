@@ -137,7 +137,8 @@ class _Survey:
 
     def run(self) -> None:
         """Read each BMC ourselves, then let every node query the others' BMCs. Fills ``known`` and ``asked``."""
-        nodes, during_fault = self._site.nodes, self._observer.incident.in_force
+        nodes = self._site.nodes
+        during_fault = self._observer.incident.in_force
         if during_fault:
             ask_beside(self._observer, nodes.names, lambda name: self._read_bmc_and_board(nodes[name]), every=LOOK)
         else:
@@ -301,7 +302,8 @@ def _not_installed(programs: str, paths: list[_PathResult]) -> str:
 def _write(observer: Observer, known: _BmcFacts, asked: _PathResult, begin: Instant) -> None:
     """Write one fence path into the journal: whether the BMC responded, is the right one, and lets us switch power."""
     answer = _responded(known, asked)
-    is_own, may_switch = _is_own_bmc(observer.site.nodes[asked.target], known, asked), _may_switch_power(known, asked)
+    is_own = _is_own_bmc(observer.site.nodes[asked.target], known, asked)
+    may_switch = _may_switch_power(known, asked)
     reply = asked.reply
     PathLine(
         peer=asked.peer,
@@ -344,7 +346,8 @@ def _may_switch_power(known: _BmcFacts, asked: _PathResult) -> Answer:
     """Say whether our user may switch power, by the session's privilege and by the user's: the lower one counts."""
     if asked.reply is None or not asked.reply.power:
         return cant_tell("it did not respond")
-    session_level, access = asked.told.get("level"), known.access
+    session_level = asked.told.get("level")
+    access = known.access
     if session_level is not None and session_level.upper() not in _MAY_SWITCH:
         return no(f"the session was granted {session_level} only")
     if access is not None and access.may_switch is False:

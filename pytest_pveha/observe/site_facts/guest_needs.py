@@ -115,7 +115,8 @@ class Needs:
 
     def _lacking_in_machine(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
         """Yield the processors, CPU features and machine type that the guest wouldn't find on ``node``."""
-        cluster, once = self._site.cluster, self.once
+        cluster = self._site.cluster
+        once = self.once
         if hardware.processors > 1:  # after a change, even its home may have too few
             processors, _ = once(cluster.processor, node)
             if hardware.processors > processors:
@@ -130,7 +131,8 @@ class Needs:
 
     def _lacking_devices(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
         """Yield the mapped resources, bridges and uplinks that the guest wouldn't find on ``node``."""
-        cluster, once = self._site.cluster, self.once
+        cluster = self._site.cluster
+        once = self.once
         for kind, mapping in sorted(hardware.mapped.difference(self.hidden_mappings(hardware))):
             if node not in once(cluster.mapped, kind)[mapping]:
                 yield f"{kind} mapping {mapping}"

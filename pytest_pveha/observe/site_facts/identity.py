@@ -38,7 +38,8 @@ _IN_BAND = {
     "serial": (("cat", "/sys/class/dmi/id/product_serial"), re.compile(r"^\s*(\S(?:.{0,98}\S)?)\s*$")),
 }
 """How a node reads each part of its board's identity."""
-_UUID, _SERIAL = "system UUID", "serial number"
+_UUID = "system UUID"
+_SERIAL = "serial number"
 _WEAK_KINDS = frozenset({_UUID, _SERIAL})
 """A board and its BMC may differ in these. Then another match decides."""
 _UNNUMBERED = re.compile(

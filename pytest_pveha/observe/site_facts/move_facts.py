@@ -30,7 +30,8 @@ class MoveFacts:
     """One reading of the site, with the methods of ``MobilityFacts``. Each question is asked once, at first use."""
 
     def __init__(self, site: Site, *, returns_updated: bool = False, targets_updated: bool = False) -> None:
-        self.returns_updated, self.targets_updated = returns_updated, targets_updated
+        self.returns_updated = returns_updated
+        self.targets_updated = targets_updated
         self._site = site
         self._cluster = ClusterState(site, needs=True)
         self._needs = Needs(site)

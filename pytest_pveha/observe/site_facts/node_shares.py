@@ -188,6 +188,7 @@ def _stands_alone(wired: RingWiring, address: str) -> bool:
 
     keepalived can give a floating address a macvlan interface of its own (keepalived.conf(5), use_vmac).
     """
-    link, version = wired.addresses[address], ip_address(address).version
+    link = wired.addresses[address]
+    version = ip_address(address).version
     alike = [other for other in wired.addresses_on(link) if ip_address(other).version == version]
     return alike == [address] and wired.kind(link) not in ("macvlan", "ipvlan")

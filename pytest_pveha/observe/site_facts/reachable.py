@@ -30,7 +30,9 @@ def responding(clock: Clock, node: Node, patience: float = 1.0) -> list[Place]:
     Raises:
         Unreachable: its name cannot be resolved.
     """
-    api, ssh = list(node.addresses[:1]), list(node.addresses[1:])  # the first is the API's
+    # the first is the API's
+    api = list(node.addresses[:1])
+    ssh = list(node.addresses[1:])
     if answering(clock, api, patience):
         node.shows_api_port = True
         return api

@@ -128,7 +128,8 @@ def _write(
     observer: Observer, asked: _PingResult, corosync_latency: LinkLatency | None, begin: Instant, *, link_down: bool
 ) -> None:
     """Write one address's ping times as an ``echo`` line, with corosync's own latency for that peer."""
-    layout, result = observer.site.layout, asked.echoes
+    layout = observer.site.layout
+    result = asked.echoes
     target_room = layout.device_room if asked.target == DEVICE else layout.room_of(asked.target)
     Echo(
         source=asked.source,

@@ -60,7 +60,8 @@ def objection(source: str, target: str, now: Mapping[str, Software], found: Mapp
     Raises:
         SiteError: only one of the nodes names a package.
     """
-    here, there = now[source], now[target]
+    here = now[source]
+    there = now[target]
     is_as_found = here == found.get(source) and there == found.get(target)
     # within a release and without an update, older patches are allowed, or no guest could come home after a failover
     if is_as_found and not one_way({source: here[MANAGER], target: there[MANAGER]}, source, target):

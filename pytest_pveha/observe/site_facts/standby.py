@@ -30,7 +30,8 @@ from pytest_pveha.terms.versions import version_numbers
 
 AHEAD = 300.0
 """Seconds by which the first site's clock may be ahead. A backup from further in the future has no known age."""
-LOCK_TRIES, LOCK_PAUSE = 12, 10.0
+LOCK_TRIES = 12
+LOCK_PAUSE = 10.0
 """How often a backup that a sync has locked is opened, and the seconds between two tries."""
 _NO_STORAGE = re.compile(r"storage '[^']+' (?:does not exist|is disabled|is not available on node)")
 """The errors of ``pvesm list`` for a storage that the node doesn't have (pve-storage, Storage.pm)."""
@@ -203,8 +204,10 @@ class Takeover:
 
     def _lacking(self, sid: str, node: str) -> Iterator[str]:
         """Yield each thing that the guest in the backup needs and wouldn't find on ``node``, such as a bridge."""
-        site, needed = self.site, hardware(self.saved(sid).contents.settings)
-        target_storage, is_vm = self.storage(self.terms.storage), GuestId.of(sid).is_vm
+        site = self.site
+        needed = hardware(self.saved(sid).contents.settings)
+        target_storage = self.storage(self.terms.storage)
+        is_vm = GuestId.of(sid).is_vm
         if not (target_storage.on(node) and ("images" if is_vm else "rootdir") in target_storage.content):
             yield f"storage {target_storage.name} for the disks of {'VMs' if is_vm else 'containers'}"
         links = self._once(guest_process.links, site.nodes[node])  # ``_once`` caches the read
@@ -237,7 +240,8 @@ class Takeover:
     def _saved(self, sid: str) -> Saved:
         """Return the guest's newest usable backups with their contents, or the obstacle that leaves it none."""
         storage = self.source(sid)
-        backups, node = self.site.storages.backups(storage.name), self.readers(storage)[0]
+        backups = self.site.storages.backups(storage.name)
+        node = self.readers(storage)[0]
         # a backup from further in the future than a clock's error explains has no known age
         listed = [backup for backup in backups.of(sid, node) if self.age(backup) > -AHEAD]
         undamaged = tuple(backup for backup in listed if backup.verification != "failed")
@@ -268,7 +272,8 @@ class Takeover:
 
     def _contents(self, backup: Backup) -> Contents:
         """Read the backup's contents. While a sync holds its lock, try again, up to ``LOCK_TRIES`` times."""
-        backups, node = self.site.storages.backups(backup.storage), self.readers(self.source(backup.sid))[0]
+        backups = self.site.storages.backups(backup.storage)
+        node = self.readers(self.source(backup.sid))[0]
         for _ in range(LOCK_TRIES - 1):
             try:
                 return backups.contents(backup, node)

@@ -74,7 +74,8 @@ class Addresses:
         Raises:
             SiteError: the guest or its configuration can't be read.
         """
-        site, sid = self._observer.site, guest.sid
+        site = self._observer.site
+        sid = guest.sid
         cards = site.cluster.cards(sid, node)
         address_by_host = {host: address_of(guest.moved.get(host, host)) for host in _hosts(guest)}
         replacements = {

@@ -55,7 +55,8 @@ def compare(
         ours: the guests that the run has changed and not restored. It lists those itself, so they are left out.
         hit: the nodes whose losses are put down to their reboot; by default all that have rebooted.
     """
-    found, left = _without(found, ours), _without(left, ours)
+    found = _without(found, ours)
+    left = _without(left, ours)
     # ``expected`` is what healing should have reached: the site as found, with people's changes
     expected = as_people_left_it(observer, found, left).site
     expected = replace(expected, settings=settings_as_left(observer, found, left.settings))

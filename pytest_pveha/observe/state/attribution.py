@@ -46,10 +46,8 @@ class HealTarget:
 
 def as_before_faults(observer: Observer, found: Snapshot) -> Snapshot:
     """Return ``found``, updated with what people had done to guests and HA states before our latest fault."""
-    new_places, new_ha_states = (
-        _newer_than(found, observer.placed_by_people),
-        _newer_than(found, observer.wanted_by_people),
-    )
+    new_places = _newer_than(found, observer.placed_by_people)
+    new_ha_states = _newer_than(found, observer.wanted_by_people)
     services = {sid: place for sid, place in found.services.items() if sid not in new_ha_states}
     for sid, place in new_places.items():
         status, node = Placement.of(place)
@@ -146,7 +144,8 @@ def _barred_by_rule(observer: Observer, meant: Snapshot, now: Snapshot) -> list[
 
 def _left_in_place(meant: Snapshot, now: Snapshot, sids: Collection[str]) -> Snapshot:
     """Return ``meant`` with these HA guests on their present nodes. Their states stay as meant."""
-    guests, services = dict(meant.guests), dict(meant.services)
+    guests = dict(meant.guests)
+    services = dict(meant.services)
     for sid in sids:
         node = Placement.of(now.services[sid]).node
         guests[sid] = str(Placement.of(guests[sid])._replace(node=node))
@@ -201,7 +200,8 @@ def _is_managed(found: Snapshot, sid: str) -> bool:
 
 def _tasks_of(observer: Observer, run: HealedRun, sid: str, since: float) -> list[PveTask]:
     """Return the guest's tasks on all nodes since then (epoch s), without those that failed."""
-    site, number = observer.site, GuestId.of(sid).number
+    site = observer.site
+    number = GuestId.of(sid).number
     tasks = [*read_history(site, run, site.cluster.online_nodes()), *read_tasks(site, observer.opened)]
     return [task for task in tasks if task.id == number and task.begin >= since * SECOND - SLACK and not task.failed]
 
@@ -222,7 +222,8 @@ def _find_authors(observer: Observer, found: Snapshot, now: Snapshot, changes: S
 
     Raises SiteError if tasks or rules can't be read.
     """
-    site, run = observer.site, observer.healed_run
+    site = observer.site
+    run = observer.healed_run
     recent = twice(partial(read_tasks, site, observer.opened))
     with_changed_rules = cache(partial(_services_with_changed_rules, observer, found))
     for change in changes:
@@ -273,7 +274,9 @@ def _author_of(observer: Observer, change: Change, tasks: Sequence[PveTask]) -> 
     # the cluster soon forgets its tasks, so an author that we found earlier counts unless the task is too old
     if known is not None and (known.task is None or author_to_respect(known.task)):
         return known
-    site, sid, node = observer.site, change.subject, Placement.of(change.after).node
+    site = observer.site
+    sid = change.subject
+    node = Placement.of(change.after).node
     if cause := author_to_respect():
         return cause
     if _may_follow_a_request(observer, change, tasks):
@@ -286,7 +289,9 @@ def _author_of(observer: Observer, change: Change, tasks: Sequence[PveTask]) -> 
 
 def _may_follow_a_request(observer: Observer, change: Change, tasks: Sequence[PveTask]) -> bool:
     """Return whether HA has migrated the guest off its own node, and we haven't asked for its present one."""
-    sid, home, node = change.subject, Placement.of(change.before).node, Placement.of(change.after).node
+    sid = change.subject
+    home = Placement.of(change.before).node
+    node = Placement.of(change.after).node
     if change.what != ChangeKind.MOVED or node == home:
         return False
     if sid in observer.requested or (sid, node) in observer.moved_by_faults:

@@ -102,7 +102,8 @@ def _is_known(before: Snapshot, row: GuestRow) -> bool:
     """Return whether the snapshot has the guest, and agrees on whether HA manages it."""
     if before.wanted is None:
         return True
-    was_managed, is_managed = _ha_state(before, row.sid) != "ignored", row.ha_state not in (None, "ignored")
+    was_managed = _ha_state(before, row.sid) != "ignored"
+    is_managed = row.ha_state not in (None, "ignored")
     return row.sid in before.guests and was_managed == is_managed
 
 

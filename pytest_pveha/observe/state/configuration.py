@@ -101,7 +101,8 @@ def read(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, str]]:
 
 def _of_nodes(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, str]]:
     """Return each node's own configuration, and the cluster's files from the first node that gives them."""
-    site, proxmox = observer.site, observer.site.cluster.proxmox
+    site = observer.site
+    proxmox = observer.site.cluster.proxmox
     nodes = site.nodes.named(names)
     parts: dict[str, dict[str, str]] = {}
 
@@ -164,15 +165,18 @@ def by_whom(observer: Observer, since: float, differing: Iterable[Change]) -> tu
     Args:
         since: when the configuration was read first (epoch s of our clock).
     """
-    differing, site = list(differing), observer.site
+    differing = list(differing)
+    site = observer.site
     if not differing or not site.cluster.proxmox:
         return {}, []
     requests, unread = read_requests(site, since)
     try:
         tasks = read_tasks(site, since - SLACK / SECOND)
     except SiteError:
-        tasks, unread = [], [*unread, "the cluster's tasks"]
-    clues, known = ChangeClues(tasks, requests, observer.requested), observer.explained
+        tasks = []
+        unread = [*unread, "the cluster's tasks"]
+    clues = ChangeClues(tasks, requests, observer.requested)
+    known = observer.explained
     for change in differing:
         if causes := who_did(change, clues):
             known[change] = causes[0]
@@ -208,7 +212,9 @@ def compare(
     changed_on_other_nodes = {
         change.item for change in without_author if change.subject.startswith(NODE) and _name(change) not in hit
     }
-    findings, finding_by_loss, unexplained = [], {}, []
+    findings = []
+    finding_by_loss = {}
+    unexplained = []
     harmless_or_by_others = [f"{in_words(change)} ({who})" for change, who in authors.items()]
     for change in without_author:
         if not (is_loss(change) or is_of_file(change)):  # it is new or better
@@ -247,7 +253,8 @@ def _code(change: Change, hit: Collection[str], on_others: Collection[str]) -> C
 
 def _finding(change: Change, code: Code, unread: Sequence[str]) -> Finding:
     """Return the finding. A change in a file fails only if all logs were read, because a request may have made it."""
-    subject, words = _name(change), in_words(change)
+    subject = _name(change)
+    words = in_words(change)
     if code.level == "fail" and unread and is_of_file(change):
         headline = f"we can't tell who changed {subject}, because {', '.join(unread)} can't be read"
         return code.unknown(headline, subject, words, item=change.item)

@@ -206,7 +206,9 @@ def _name_and_clock_offset(observer: Observer, guest: Guest, node: str) -> tuple
 
 def compare(observer: Observer, guest: Guest, node: str, before: Marks) -> list[Finding]:
     """Return how the guest's pages, certificates, host name and clock on that node differ from ``before`` the fault."""
-    sid, findings, silent = guest.sid, list[Finding](), list[str]()
+    sid = guest.sid
+    findings = list[Finding]()
+    silent = list[str]()
     for page in guest.pages:
         if page.url not in before.pages:
             continue

@@ -19,7 +19,8 @@ from pytest_pveha.terms.tasks import ChangeKind
 NOTHING = "nothing"
 """The value of a setting that was read, and is empty."""
 
-CLEAN, UNCLEAN = "all active+clean", "not all active+clean"
+CLEAN = "all active+clean"
+UNCLEAN = "not all active+clean"
 
 RULES = "HA rules"
 IN_MAINTENANCE = "in maintenance"
@@ -38,7 +39,8 @@ OPTIONS = ("ha", "crs", "fencing", "migration", "max_workers")
 
 def of_the_cluster(observer: Observer) -> dict[str, str]:
     """Read the settings of HA and Ceph from the API. Empty without Proxmox VE."""
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
+    deadline = observer.site.clock.deadline
     settings: dict[str, str] = {}
     if not site.cluster.proxmox:
         return settings
@@ -239,7 +241,8 @@ def _resource_changes(key: str, found: Mapping[str, str], now: Mapping[str, str]
     When version 9 turns a group into a rule, the group's ``nofailback`` becomes ``failback 0`` of its members. That is
     the same setting in another place (pve-ha-manager 5.2.0, Manager.pm, migrate_group_persistently).
     """
-    before, after = found.get(key), now.get(key)
+    before = found.get(key)
+    after = now.get(key)
     if before is None or after is None:
         return [Change(ChangeKind.EXISTS, key)]
     names = {word.partition("=")[0] for word in without_defaults(key, before) ^ without_defaults(key, after)}

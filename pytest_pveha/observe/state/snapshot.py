@@ -127,7 +127,8 @@ def closer(observer: Observer, seen: Snapshot) -> Snapshot:
     The cluster learns of a start only with the node's next broadcast, up to 10 s later (pvestatd).
     """
     online = observer.site.nodes.named(name for name, state in seen.nodes.items() if state != "offline")
-    boot_ids, guarded = {}, dict(seen.guarded)
+    boot_ids = {}
+    guarded = dict(seen.guarded)
     readings = online.each(partial(_boot_id_and_watchdog, observer, seen))
     for name, (boot_id, watchdog_runs, asked, answered) in readings.items():
         observer.note(f"boot_id/{name}", boot_id, asked, answered, "ssh")
@@ -191,12 +192,14 @@ def by_others(found: Snapshot, now: Snapshot, requested: Collection[str] = ()) -
         return []  # no operator removes them all: the cluster has lost its configuration
     changes = []
     for sid in sorted({*found.guests, *now.guests}):
-        old, new = found.guests.get(sid), now.guests.get(sid)
+        old = found.guests.get(sid)
+        new = now.guests.get(sid)
         managed = any(wanted.get(sid, "ignored") != "ignored" for wanted in (found.wanted, now.wanted))
         if old != new:
             changes.append(Change(_what(old, new), sid, "", old, new, managed))
     for sid in sorted({*found.wanted, *now.wanted}):
-        old, new = found.wanted.get(sid), now.wanted.get(sid)
+        old = found.wanted.get(sid)
+        new = now.wanted.get(sid)
         if old != new:
             changes.append(Change(ChangeKind.HA_STATE, sid, "", old, new))
     clues = ChangeClues(requested=requested)
@@ -211,7 +214,8 @@ def _what(was: str | None, now: str | None) -> ChangeKind:
     """Return what happened to a guest that had one ``status@node`` and has another."""
     if was is None or now is None:
         return ChangeKind.EXISTS
-    before, after = Placement.of(was).state, Placement.of(now).state
+    before = Placement.of(was).state
+    after = Placement.of(now).state
     if before == after:
         return ChangeKind.MOVED
     return ChangeKind.STARTED if (before, after) == ("stopped", "running") else ChangeKind.INTERRUPTED

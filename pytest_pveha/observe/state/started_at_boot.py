@@ -73,7 +73,8 @@ def _since_it_was_stopped(
     The node begins those by itself, such as the starts at its boot, so they show no person's decision.
     """
     _, seen_stopped = observer.placed_by_people.get(sid, ("", 0.0))
-    site, since = observer.site, (max(found.configured_at, seen_stopped) or observer.opened) - SLACK / SECOND
+    site = observer.site
+    since = (max(found.configured_at, seen_stopped) or observer.opened) - SLACK / SECOND
     begun_by_node = start_all.tasks_since(site.nodes[node], since)
 
     def is_no_completed_stop(task: RecentTask) -> bool:

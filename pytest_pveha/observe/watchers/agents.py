@@ -133,7 +133,8 @@ class AgentProbe(_ByItsNode):
                 raise ProtocolError(_BUSY) from None
             self._is_down = True
             raise
-        self._silent_since, self._is_down = None, False
+        self._silent_since = None
+        self._is_down = False
         return ""
 
 
@@ -148,7 +149,8 @@ class ProcessProbe(_ByItsNode):
         """Return what is wrong: the guest doesn't run, or its uptime fell since the last answer. Empty otherwise."""
         site = self._observer.site
         state = site.cluster.guest_state(self.subject, node, site.clock.deadline(AGENT_TIMEOUT))
-        (last_node, last_uptime), self._last = self._last, (node, state.uptime)
+        (last_node, last_uptime) = self._last
+        self._last = (node, state.uptime)
         if state.status != "running":
             return f"it is {state.status}"
         # HA may restart a guest between two questions

@@ -50,7 +50,8 @@ class CommandProbe:
         self._client = client
         self.subject = sid
         self.name = f"command:{sid}:{number}"
-        self.every, self.timeout = client.every, client.timeout
+        self.every = client.every
+        self.timeout = client.timeout
 
     def ask(self) -> tuple[str, str]:
         """Return ``unknown`` if the program can't be run."""

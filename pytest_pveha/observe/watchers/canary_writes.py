@@ -103,7 +103,8 @@ class CanaryWrites:
         outdated: Deadline | None = None
         for sid in sids:
             if outdated is None or (nodes and outdated.expired()):
-                nodes, outdated = {}, site.clock.deadline(LISTED)
+                nodes = {}
+                outdated = site.clock.deadline(LISTED)
                 with suppress(SiteError):
                     nodes = {listed: row.node for listed, row in site.cluster.guests().items()}
             yield sid, nodes.get(sid, "")
@@ -123,7 +124,8 @@ class CanaryWrites:
 
         An older reading can't tell what a fault loses. Returns whether we had to wait.
         """
-        clock, waited = self._observer.site.clock, False
+        clock = self._observer.site.clock
+        waited = False
         until = clock.deadline(AGAIN + 2 * CANARY_TIMEOUT)
         while any(reader.lags for reader in self._readers.values()) and not until.expired():
             clock.sleep(CLOSE)
@@ -186,7 +188,8 @@ class CanaryWrites:
         Yields a mapping that afterwards has for each canary that answered how long its writes took before the first
         fault, and in the block: hundredths of a second → number of writes. No writes go into the journal.
         """
-        ledger_offsets, timed = {}, dict[str, tuple[Counter[int], Counter[int]]]()
+        ledger_offsets = {}
+        timed = dict[str, tuple[Counter[int], Counter[int]]]()
         for sid in sorted(places.keys() & self._readers.keys()):
             with suppress(SiteError):  # ``write_again`` says why
                 ledger_offsets[sid] = self._readers[sid].size(places[sid])
@@ -310,7 +313,8 @@ class Reader:
 
         Waits for the end of a stall, whose length would otherwise be unknown.
         """
-        silence_limit, stall_limit = self._clock.deadline(patience), self._clock.deadline(RECOVERS)
+        silence_limit = self._clock.deadline(patience)
+        stall_limit = self._clock.deadline(RECOVERS)
         self._node = node  # the guest may have moved since the last reading
         self.look(finally_=True)
         with self._observer.waiting():
@@ -383,7 +387,8 @@ class Reader:
         try:
             if _has_fresh_write(*canary.tail(self._deadline(), self._writes.size)):
                 return yes("a write has reached its disk")
-            size, until = canary.start(self._deadline()).size, self._clock.deadline(WRITES)
+            size = canary.start(self._deadline()).size
+            until = self._clock.deadline(WRITES)
             while not until.expired():
                 self._clock.sleep(CLOSE)
                 if _has_fresh_write(*canary.tail(self._deadline(), size)):

@@ -100,7 +100,8 @@ class ClusterTasks:
         return descriptions
 
     def _read(self) -> None:
-        site, self._read_at = self._observer.site, self._now()
+        site = self._observer.site
+        self._read_at = self._now()
         of_trials = self._observer.trial_vmids - {GuestId.of(sid).number for sid in site.guests.sids}
         for task in site.cluster.recent_tasks(self._since) if site.cluster.proxmox else ():
             if task.id not in of_trials:

@@ -113,12 +113,14 @@ class DurableWrites:
             return
         last = pairs[-1][0]
         self._digest.update(text.encode()[: last.end - self.size])
-        self.size, self._head = last.end, last.hash
+        self.size = last.end
+        self._head = last.hash
         for write, acknowledged in pairs:
             if acknowledged is not None:
                 self._acknowledged[write.number] = _Acknowledged(write.hash, write.incarnation, acknowledged)
                 self._last_ack[write.incarnation] = acknowledged
-                self._last, self._incarnation = write.number, write.incarnation
+                self._last = write.number
+                self._incarnation = write.incarnation
 
     def _summary(self, incarnation: str, pairs: Sequence[tuple[Write, int | None]], *, mine: bool) -> LedgerRead:
         """Summarise for the journal the writes of one boot of the guest (incarnation): counts, durations and gaps.

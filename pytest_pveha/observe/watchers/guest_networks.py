@@ -101,7 +101,9 @@ class NetworkProbes:
     def _round(self, probes: Mapping[str, Sequence[Crossing]]) -> None:
         """Record an answer for each probe. A further source asks only for those that are still silent."""
         clock = self._site.clock
-        began, silent, asked = clock.now().mono, dict(probes), set[str]()
+        began = clock.now().mono
+        silent = dict(probes)
+        asked = set[str]()
         for source in _sources(probes.values()):
             own = {name: _of_source(crossings, source) for name, crossings in silent.items()}
             sent = clock.now().mono

@@ -23,7 +23,8 @@ from pytest_pveha.terms.placement import seen_name
 EVERY = 15 * SECOND
 """Nanoseconds between two questions to one node: more would double the SSH commands of a test that asks few."""
 
-CALM, CALMLY = 120 * SECOND, 30 * SECOND
+CALM = 120 * SECOND
+CALMLY = 30 * SECOND
 """After so long without any new process, boot or silence, so many nanoseconds between two questions."""
 
 OFTEN = 5 * SECOND
@@ -126,7 +127,8 @@ class GuestProcesses:
 
         At the node's first answer, every guest there is recorded as running.
         """
-        asked, answered = processes.asked_at.mono, processes.answered_at.mono
+        asked = processes.asked_at.mono
+        answered = processes.answered_at.mono
         last_asked, old_starts = self._last.get(node, (None, {}))  # guest → its latest possible start
         new_starts = {sid: begun(processes, sid) for sid in processes.ages}  # guest → (earliest, latest)
         at_first_answer = self._at_first_answer.setdefault(node, set(new_starts))
@@ -154,7 +156,8 @@ class GuestProcesses:
 
     def _note_boot(self, node: str, processes: Processes) -> None:
         """Remember the node's boot id, and record it if the node has booted since its last answer."""
-        asked, answered = processes.asked_at.mono, processes.answered_at.mono
+        asked = processes.asked_at.mono
+        answered = processes.answered_at.mono
         if (last_boot := self._boots.get(node)) is not None and last_boot.id != processes.boot_id:
             self._last_change = self._booted[node] = answered
             boot = Seen(f"boots/{node}", last_boot.id, processes.boot_id, last_boot.asked, answered, "process table")

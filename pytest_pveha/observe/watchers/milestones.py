@@ -18,7 +18,8 @@ def note_fences(observer: Observer, victims: Collection[str]) -> None:
 
     The journals are read since the incident began. A node that does not give out its journal is left out.
     """
-    site, clock = observer.site, observer.site.clock
+    site = observer.site
+    clock = observer.site.clock
     if set(victims).isdisjoint(site.nodes.names):  # HA fences no guest and no storage
         return
     for node in site.nodes:

@@ -50,7 +50,9 @@ class NewAddresses:
         """``probe`` is called with a guest whose probes have a new address."""
         self._observer = observer
         self._clock = observer.site.clock
-        self._addresses, self._processes, self._probe = addresses, processes, probe
+        self._addresses = addresses
+        self._processes = processes
+        self._probe = probe
         self._silences: dict[str, _Silence | None] = {}
         """Silent guest → when it is next asked whether DHCP has given it another address; None while it is down."""
         self._checked = self._clock.now().mono
@@ -74,10 +76,12 @@ class NewAddresses:
 
         ``_silences`` has no entry for a guest that responds, None for one that is down, and otherwise when to ask it.
         """
-        previous_check, self._checked = self._checked, self._clock.now().mono
+        previous_check = self._checked
+        self._checked = self._clock.now().mono
         node_responds = cache(self._lives)
         for guest in self._addresses.guests:
-            sid, now = guest.sid, self._clock.now().mono
+            sid = guest.sid
+            now = self._clock.now().mono
             if not self._observer.guest_answers.silent(guest):
                 self._silences.pop(sid, None)
                 continue

@@ -35,7 +35,8 @@ def rates(ports: Mapping[str, int], affected: Collection[str], fast: int) -> dic
     """
     if fast * sum(ports.values()) <= BUDGET:
         return {}
-    budget_left, rate_by_guest = BUDGET, dict[str, int]()
+    budget_left = BUDGET
+    rate_by_guest = dict[str, int]()
     for group in (ports.keys() & affected, ports.keys() - affected):
         port_count = sum(ports[sid] for sid in group)
         extra_rate = min(fast - 1, budget_left // port_count) if port_count else 0

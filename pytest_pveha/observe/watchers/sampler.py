@@ -161,7 +161,8 @@ class Sampler:
 
     def pace(self, period: int) -> None:
         """Set the nanoseconds between two questions. A faster pace begins at once."""
-        faster, self._period = period < self._period, period
+        faster = period < self._period
+        self._period = period
         if faster and self._task is not None:
             self._task.wake()
 
@@ -259,7 +260,8 @@ class Sampler:
 
     def _sleep_until_next_tick(self, last: int, period: int) -> int:
         """Sleep until the tick after ``last``, and return its moment (mono ns). A faster pace shortens the sleep."""
-        due, now = last + period, self._clock.now().mono
+        due = last + period
+        now = self._clock.now().mono
         if now > due:  # we were delayed: keep to the schedule, and let the journal show the gap
             return due + (now - due) // period * period
         while not self._stopping and (now := self._clock.now().mono) < due:
@@ -327,7 +329,8 @@ class Sampler:
             following: the moment of the next call (mono ns). A connect that times out before it is given up now.
                 None gives up all open connects.
         """
-        now, patience = self._clock.now().mono, self._patience
+        now = self._clock.now().mono
+        patience = self._patience
         for name, queue in list(self._questions.items()):
             while queue:
                 question = queue[0]
@@ -375,14 +378,20 @@ class Sampler:
         if question.sock is not None:
             question.sock.close()
             question.sock = None
-        question.answer, question.saw, question.end = answer, saw, end
+        question.answer = answer
+        question.saw = saw
+        question.end = end
 
     def _add_to_streak(self, question: _Question, timed_out_sent_by: int | None = None) -> None:
         """Add the answer to its probe's streak of equal answers. A different one writes that, and begins another.
 
         For a connect that timed out, ``timed_out_sent_by`` is the moment (mono ns) by which it had been sent.
         """
-        probe, answer, saw, sent, end = question.probe, question.answer, question.saw, question.sent, question.end
+        probe = question.probe
+        answer = question.answer
+        saw = question.saw
+        sent = question.sent
+        end = question.end
         with self._lock:
             streak = self._streaks.get(probe.name)
             late = max(0, sent - question.due)
@@ -399,7 +408,8 @@ class Sampler:
             self._changed(probe, answer, sent)
 
     def _mark(self) -> None:
-        since, until = self._since, self._clock.now().mono
+        since = self._since
+        until = self._clock.now().mono
         for probe in self._probes:
             if took := self._took[probe.name]:
                 Took(probe.name, probe.subject, since, until, counts(took)).write_to(self._write)

@@ -112,7 +112,8 @@ class SamplerProcess:
 
     def stop(self) -> None:
         """Close the child's input so that it writes its last answers, and kill it after ``GOODBYE`` at the latest."""
-        process, self._stopping = self._process, True
+        process = self._process
+        self._stopping = True
         if process is None:
             return
         assert process.stdin is not None

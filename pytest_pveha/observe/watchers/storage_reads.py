@@ -25,7 +25,8 @@ ENDS = 60.0
 @contextmanager
 def timed(observer: Observer, storage: Served, nodes: Iterable[Node]) -> Iterator[None]:
     """Let these nodes read from the storage during the block. Then record each one's longest stall and failed reads."""
-    clock, trouble = observer.site.clock, dict[str, str]()
+    clock = observer.site.clock
+    trouble = dict[str, str]()
     readers = [node for node in nodes if node.name in storage.luns or node.name in storage.images]
     try:
         for node in readers:
@@ -41,11 +42,14 @@ def timed(observer: Observer, storage: Served, nodes: Iterable[Node]) -> Iterato
                     raise SiteError(trouble[node.name])
                 stall = _longest_stall(observer, node, patience)
                 seconds, failed = f"{stall.low:.2f} to {stall.high:.2f}", str(stall.failed)
-                span, source = stall.span, f"{stall.reads} direct reads"
+                span = stall.span
+                source = f"{stall.reads} direct reads"
             except SiteError as error:
                 now = clock.now().mono
-                seconds, failed = "unknown", "unknown"
-                span, source = (now, now), str(error)
+                seconds = "unknown"
+                failed = "unknown"
+                span = (now, now)
+                source = str(error)
             Seen(f"storage_stall/{storage.name}@{node.name}", None, seconds, *span, source).write_to(observer.write)
             Seen(f"failed_reads/{storage.name}@{node.name}", None, failed, *span, source).write_to(observer.write)
     finally:

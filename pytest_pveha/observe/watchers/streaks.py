@@ -92,7 +92,8 @@ class Streaks:
 
     def expect(self, name: str, timeout: float | None = None) -> None:
         """The probe will be asked, so that claims can be about it. ``timeout`` is in seconds, if it has its own."""
-        probe, subject = self._probe.format(name), self._subject.format(name)
+        probe = self._probe.format(name)
+        subject = self._subject.format(name)
         patience = None if timeout is None else round(timeout * 1000)
         WatchLine(probe, subject, self._what, self._period // 1_000_000, patience).write_to(self._write)
 

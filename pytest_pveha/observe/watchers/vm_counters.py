@@ -109,7 +109,8 @@ class VmCounters:
 
     def _note(self, sid: str, node: str, counts: Counts, asked: int) -> None:
         """Compare a VM's counters with its last ones, and record failed requests, a reboot inside the VM, or a halt."""
-        now, qemu = self._clock.now().mono, self._qemus.get((sid, node))
+        now = self._clock.now().mono
+        qemu = self._qemus.get((sid, node))
         if qemu is None:
             qemu = self._first_seen(counts, asked)
         elif qemu.read_at > asked:  # the other thread has a newer answer

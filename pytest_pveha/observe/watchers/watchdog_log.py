@@ -15,7 +15,8 @@ from pytest_pveha.handles.node import ClockOffset, JournalLine, Node
 from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe.observer import Observer
 
-_PAUSE, _TIMEOUT = 2.0, 3.0
+_PAUSE = 2.0
+_TIMEOUT = 3.0
 """Seconds between two reads, and for each. A node lives for nine seconds after its watchdog has expired."""
 
 _WORDS = {"is about to expire": "starving", "was updated before expiring": "fed", "expired": "expired"}
@@ -26,7 +27,9 @@ class WatchdogLog:
     """Reads until the watchdog has expired, or ``stop``. It has a task of its own, so no dead node delays it."""
 
     def __init__(self, observer: Observer, node: Node) -> None:
-        self._observer, self._node, self._clock = observer, node, observer.site.clock
+        self._observer = observer
+        self._node = node
+        self._clock = observer.site.clock
         self._since = observer.incident.since
         self._offset: ClockOffset | None = None
         """How far the node's clock is ahead. We measure it only once, because a reset may change the node's clock."""
@@ -51,14 +54,17 @@ class WatchdogLog:
         """Write each new line of watchdog-mux into our journal, with the bounds of its time on our clock."""
         offset = self._offset = self._offset or self._node.clock_offset(self._clock.deadline(_TIMEOUT))
         lines = self._node.journal(self._since + offset.offset, ("watchdog-mux",), self._clock.deadline(_TIMEOUT))
-        now, name = self._clock.now(), self._node.name
+        now = self._clock.now()
+        name = self._node.name
         for line in lines:
             if line in self._noted or (match := _LINE.search(line.text)) is None:
                 continue
             self._noted.add(line)
             logged_at = now.mono + round((line.at - offset.offset) * SECOND) - now.utc
             error = round((offset.error + 0.001) * SECOND)
-            word, low, high = _WORDS[match["what"]], max(0, logged_at - error), max(0, logged_at + error)
+            word = _WORDS[match["what"]]
+            low = max(0, logged_at - error)
+            high = max(0, logged_at + error)
             seen = Seen(f"{word}/{name}", None, match["pid"] or "unnamed", low, high, f"journal {name}")
             seen.write_to(self._observer.write)
             if word == "expired":

@@ -55,7 +55,8 @@ def updates(old: Mapping[str, str], new: Mapping[str, str]) -> list[str]:
 
     A part that only one run has is compared only if both runs asked for it.
     """
-    old_packages, new_packages = _packages(old), _packages(new)
+    old_packages = _packages(old)
+    new_packages = _packages(new)
     parts = {*old, *new} if old_packages and new_packages else old.keys() & new.keys()
     unasked = not_asked(new_packages, old_packages) | not_asked(old_packages, new_packages)
     parts -= {PACKAGE + name for name in (*unasked, "pve-manager")}  # Proxmox VE has the version of pve-manager

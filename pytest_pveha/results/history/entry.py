@@ -128,7 +128,8 @@ def entry(folder: str, lines: list[Line], verdict: Verdict, facts: RunFacts | No
         facts: those of ``lines``, if the caller has gathered them.
     """
     facts = facts or gather(lines)
-    opened, tests = facts.opened, verdict.tests
+    opened = facts.opened
+    tests = verdict.tests
     return HistoryEntry(
         folder=folder,
         site=opened.site,
@@ -159,7 +160,8 @@ def entry(folder: str, lines: list[Line], verdict: Verdict, facts: RunFacts | No
 
 def _healthy_nodes(lines: list[Line]) -> tuple[str, ...]:
     """Return the nodes that test guests have found healthy. If the run has updated one, only later trials count."""
-    booted, failed = set[str](), set[str]()
+    booted = set[str]()
+    failed = set[str]()
     for line in lines:
         if line.kind == FaultPlan.KIND and (about := FaultPlan.from_json(line.data).about) and about.proves == "update":
             booted.difference_update(about.of)

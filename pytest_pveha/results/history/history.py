@@ -155,7 +155,9 @@ def without_former_guests(entries: Sequence[HistoryEntry], present: Mapping[str,
     An identity tells a guest from others that have had its VMID, and ``present`` has today's. We go from the newest run
     to the oldest, so a VMID whose identity changes is dropped from all runs before that.
     """
-    kept, later_identities, reused_ids = [], dict(present), set[str]()
+    kept = []
+    later_identities = dict(present)
+    reused_ids = set[str]()
     for entry in sorted(entries, key=lambda entry: entry.folder, reverse=True):
         reused_ids |= _replaced(entry.identities, later_identities)
         later_identities |= entry.identities

@@ -49,7 +49,8 @@ class CheckAnswer:
 
     @classmethod
     def from_json(cls, row: Mapping[str, Any]) -> CheckAnswer:
-        findings, doubt = tuple(map(Finding.from_json, row["findings"])), row.get("doubt_during_work")
+        findings = tuple(map(Finding.from_json, row["findings"]))
+        doubt = row.get("doubt_during_work")
         # earlier versions didn't store whether the work explains a failure
         if row.get("during_work") and any(finding.counts for finding in findings):
             doubts = [replace(found, level="unknown", verdict="inconclusive") for found in findings if found.counts]

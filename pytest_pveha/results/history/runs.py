@@ -59,7 +59,8 @@ def _read_and_store(
     folders: Sequence[Path], store: HistoryStore, tell: Tell
 ) -> tuple[dict[str, HistoryEntry], dict[str, str]]:
     """Read the folders, and save them in the store. Return their entries and the errors, both by folder name."""
-    entries, errors = {}, {}
+    entries = {}
+    errors = {}
     unsaved: dict[str, tuple[str, HistoryEntry]] = {}
     for number, folder in enumerate(folders):
         tell(number, len(folders))

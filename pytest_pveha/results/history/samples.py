@@ -101,7 +101,8 @@ def _of_event(test: TestFacts, event: str) -> Iterator[Sample]:
     except Inconclusive:
         return
     for phase, subject, low, high in _phases(test, begin):
-        low, high = max(0.0, low), max(0.0, high)
+        low = max(0.0, low)
+        high = max(0.0, high)
         yield Sample(phase, subject, event, _kind(test), (low + high) / 2, low, high)
     yield from _echoes(test, event)
 
@@ -187,7 +188,8 @@ def _ceph_recoveries(test: TestFacts) -> Iterator[_Duration]:
     """Yield how long Ceph took from the last heal until it was clean."""
     healed = max((fault.heal_at or 0 for fault in test.faults), default=0)
     for expected in test.expects:
-        low, high = expected.low, expected.high
+        low = expected.low
+        high = expected.high
         if expected.condition == _CLEAN and expected.outcome == "met" and low and high and 0 < healed < low:
             yield _Duration(CEPH_RECOVERY, "cluster", *_between(_Moment(healed, healed), _Moment(low, high)))
 
@@ -206,7 +208,8 @@ def _lost(test: TestFacts) -> str:
 def _by_ha(test: TestFacts) -> Iterator[_Duration]:
     """Yield how long HA took to fence, and then to start the last guest elsewhere."""
     by_name = {phase.name: phase for phase in phases(test)}
-    fenced, running = by_name.get("acknowledged"), by_name.get("running")
+    fenced = by_name.get("acknowledged")
+    running = by_name.get("running")
     if fenced is None:
         return
     subject = _lost(test)

@@ -84,7 +84,8 @@ def _urgency(standing: SiteStatus, now: datetime) -> tuple[int, bool, bool, str]
 
 def _row(standing: SiteStatus, now: datetime, reports: Path | None) -> dict[str, Any]:
     """Return the template's variables for one site."""
-    declared, overdue = standing.declared, standing.overdue(now)
+    declared = standing.declared
+    overdue = standing.overdue(now)
     record_pdfs = sorted((reports / declared.site / RECORDS).glob("*/acceptance.pdf")) if reports else []
     return {
         "name": words.clean(declared.site),

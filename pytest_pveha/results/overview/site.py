@@ -40,7 +40,8 @@ class DeclaredSite:
     @classmethod
     def by(cls, inventory: InventoryFile) -> DeclaredSite:
         """Return what this inventory says."""
-        organisation, model = inventory.model.organisation, inventory.model
+        organisation = inventory.model.organisation
+        model = inventory.model
         every = QUARTER if organisation is None else organisation.revalidate_every
         return cls(model.site.name, model.cluster.name, inventory.simulated, every)
 

@@ -139,7 +139,8 @@ def answer(site: KnownSite) -> Answer | None:
 
 def _without_ha_guests(site: KnownSite) -> Answer:
     """Return what later guests can count on, if the cluster is empty or none of its guests is under HA."""
-    stay_down, found = "If a node fails, its guests stay down, because none is under HA.", site.hand_over
+    stay_down = "If a node fails, its guests stay down, because none is under HA."
+    found = site.hand_over
     if not _has_proven_failover(site):
         return Answer(stay_down)
     limits = words.joined(*_untested_nodes(site), *found.limits())
@@ -167,7 +168,8 @@ def _proven_guests(site: KnownSite) -> list[_Proven]:
     forecasts = {forecast.sid: forecast for forecast in site.forecasts}
     proven = []
     for guest in site.of(Kind.GUEST):
-        forecast, rto = forecasts.get(guest.id), site.rtos.get(guest.id)
+        forecast = forecasts.get(guest.id)
+        rto = site.rtos.get(guest.id)
         if guest.state is not State.PROVEN or forecast is None or rto is None:
             continue
         if forecast.boot is None or not forecast.outlook.restarts or forecast.latest > rto:
@@ -366,14 +368,16 @@ def _too_slow(site: KnownSite, failed: Sequence[AcceptanceCriterion]) -> Answer 
     forecasts = {forecast.sid: forecast for forecast in site.forecasts}
     earliest_return = {}
     for guest in failed:
-        forecast, rto = forecasts.get(guest.id), site.rtos.get(guest.id)
+        forecast = forecasts.get(guest.id)
+        rto = site.rtos.get(guest.id)
         if forecast is None or forecast.boot is None or not forecast.outlook.restarts:
             return None
         if rto is None or forecast.earliest <= rto:
             return None
         earliest_return[guest.id] = math.floor(forecast.earliest)
     slowest = max(failed, key=lambda guest: earliest_return[guest.id])
-    at_least, rto = earliest_return[slowest.id], site.rtos[slowest.id]
+    at_least = earliest_return[slowest.id]
+    rto = site.rtos[slowest.id]
     others = [guest.name for guest in failed if guest is not slowest]
     return Answer(
         lead=f"If a node fails, {slowest.name} would be down for at least {length(at_least)}. You allow {limit(rto)}.",
@@ -390,7 +394,8 @@ def _failure(site: KnownSite) -> Answer:
     if guests := [guest for guest in site.of(Kind.GUEST) if guest.state is State.FAILED]:
         if too_slow := _too_slow(site, guests):
             return too_slow
-        first, names = guests[0], listed([guest.name for guest in guests], _MOST_NAMED)
+        first = guests[0]
+        names = listed([guest.name for guest in guests], _MOST_NAMED)
         lead = f"If a node fails, {names} would not come back as promised."
         why = first.why if len(guests) == 1 else f"{first.name}: {first.why}"
         return Answer(lead, words.first_sentences(why, 2 * _LONGEST_DETAILS) if first.why else "")

@@ -196,7 +196,9 @@ def _why_unknown(guest: GuestRecovery) -> str:
 
 def _with_others(guest: GuestRecovery) -> Iterator[str]:
     """Yield with how many guests it has booted, what it needs, and the conditions of its time."""
-    boot, needs, together = guest.boot, guest.needs, guest.outlook.starts_together
+    boot = guest.boot
+    needs = guest.needs
+    together = guest.outlook.starts_together
     if boot and boot.group and boot.group.had_less_memory:
         yield "Its copy got only half its memory, because its node had too little free."
     if boot is None or boot.missing:
@@ -296,5 +298,6 @@ def _missing(guest: GuestRecovery, boot: Timed) -> str:
 
 
 def _filled(template: str, timed: Timed) -> str:
-    low, high = length(timed.low), length(timed.high)
+    low = length(timed.low)
+    high = length(timed.high)
     return template.format(time=high if low == high else f"{low} to {high}", high=high, run=timed.run)

@@ -38,7 +38,8 @@ def since(comparison: StoredComparison | None, verdict: str) -> RunComparison | 
     """
     if comparison is None:
         return None
-    rows, state = comparison.rows, _state(comparison.rows)
+    rows = comparison.rows
+    state = _state(comparison.rows)
     baseline = f"run {comparison.baseline.run} of {day(comparison.baseline.finished)}"
     changed_figures = abridged([row_in_words(row) for row in rows if row.state == state], _ROWS, clauses=True)
     compared = [results.measure_name(row.of) for row in rows if row.state not in ("new", "missing")]
@@ -53,7 +54,8 @@ def since(comparison: StoredComparison | None, verdict: str) -> RunComparison | 
     elif state == "watch":
         sentence = f"Compared with {baseline}, one event was worse: {changed_figures}"
     elif not accepted:
-        state, sentence = "same", f"The comparison with {baseline} covers {figures}, and doesn't explain the verdict"
+        state = "same"
+        sentence = f"The comparison with {baseline} covers {figures}, and doesn't explain the verdict"
     elif state == "better":
         sentence = f"Better than {baseline}: {changed_figures}"
     else:
@@ -84,7 +86,8 @@ def table(comparison: StoredComparison | None) -> dict[str, Any] | None:
         return None
     rows = []
     for row in comparison.rows:
-        before, now = value(row.before, row.unit), value(row.now, row.unit)
+        before = value(row.before, row.unit)
+        now = value(row.now, row.unit)
         rows.append({"name": results.measure_name(row.of), "state": word(row), "before": before, "now": now})
     return {
         "run": comparison.baseline.run,
@@ -108,7 +111,9 @@ def word(row: ComparedFigure) -> str:
 
 def row_in_words(row: ComparedFigure) -> str:
     """Return a phase or measure with its values: ``guest start 26.0 s instead of 20.0 s (+30 %)``."""
-    name, before, now = results.measure_name(row.of), value(row.before, row.unit), value(row.now, row.unit)
+    name = results.measure_name(row.of)
+    before = value(row.before, row.unit)
+    now = value(row.now, row.unit)
     if row.now is None:
         return f"{name} {before}"
     if row.before is None:

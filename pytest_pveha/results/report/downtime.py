@@ -11,7 +11,8 @@ from pytest_pveha.terms import durations, words
 
 _NAMED: Final = 5
 """How many guests the terminal names."""
-_MOST_GUESTS, _MOST_OUTAGES = 100, 400
+_MOST_GUESTS = 100
+_MOST_OUTAGES = 400
 """How many rows the report's tables have."""
 
 _CANT_TELL: Final = "can't tell"
@@ -89,7 +90,8 @@ def lasted(time: Outage | Stall) -> str:
     """Return the length of an outage or stall in words, with only the bounds that are known."""
     if time.high is None or lacks_its_boot(time):
         return f"at least {durations.duration(time.low)}" if time.low else "not measured"
-    low, high = durations.duration(time.low), durations.duration(time.high)
+    low = durations.duration(time.low)
+    high = durations.duration(time.high)
     if not time.low:
         return f"at most {high}"
     return low if low == high else f"{low} to {high}"
@@ -153,7 +155,8 @@ def _count(count: int, *, is_complete: bool) -> str:
 
 
 def _in_short(sid: str, outages: Sequence[Outage]) -> str:
-    total, healing = _total(outages), _total(_by_healing(outages))
+    total = _total(outages)
+    healing = _total(_by_healing(outages))
     if healing and total != _UNSEEN:
         return f"{sid} {total} (by healing: {healing})"
     return f"{sid} {total}"

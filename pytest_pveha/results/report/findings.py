@@ -59,7 +59,8 @@ class Problem:
 def findings(run: StoredRun) -> list[Problem]:
     """Return the findings, the most severe first."""
     policy = run.environment.findings
-    owner, due = policy.owner, _due(run.verdict.finished, policy.within)
+    owner = policy.owner
+    due = _due(run.verdict.finished, policy.within)
     found = [
         *_site(run.verdict, owner, due),
         *_gate(run.verdict, owner, due),
@@ -82,7 +83,8 @@ def _site(verdict: Verdict, owner: str, due: str) -> Iterator[Problem]:
     for item in verdict.not_proven:
         if item.id == RUN:
             impact = "What had not been tested by then is not proven."
-            title, remedy = "The run as a whole is not proven", words.as_sentence(item.remedy)
+            title = "The run as a whole is not proven"
+            remedy = words.as_sentence(item.remedy)
             yield Problem("medium", badge("not proven"), title, item.reason, impact, remedy, owner, due)
 
 
@@ -91,7 +93,8 @@ def _gate(verdict: Verdict, owner: str, due: str) -> Iterator[Problem]:
     impact = "The faults that this concerns were refused, so their tests prove nothing."
     for finding in verdict.gate_findings:
         if finding.counts:
-            severity, title = _SEVERITY.get(finding.verdict, "low"), words.capital(finding.headline)
+            severity = _SEVERITY.get(finding.verdict, "low")
+            title = words.capital(finding.headline)
             remedy = words.as_sentence(finding.remedy)
             yield Problem(severity, badge(finding.verdict), title, finding.details, impact, remedy, owner, due)
 
@@ -111,12 +114,16 @@ def _tests(run: StoredRun, owner: str, due: str) -> Iterator[Problem]:
 
 def _of_tests(run: StoredRun, cause: Finding, tests: Sequence[JudgedTest], owner: str, due: str) -> Problem:
     """Return one problem for the tests that share this cause. A waiver brings its own owner and date."""
-    verdict, names = cause.verdict, run.environment.guests
+    verdict = cause.verdict
+    names = run.environment.guests
     result = badge(results.UNCLEAR if all(test.without_fault for test in tests) else verdict)
-    label, observation = result.text.capitalize(), words.named(tests[0].reason, names)
+    label = result.text.capitalize()
+    observation = words.named(tests[0].reason, names)
     if cause.code == WAIVED.name:
-        label, observation = "Waived", cause.fields.get("why") or observation
-        owner, due = cause.fields.get("owner") or owner, cause.fields.get("until") or due
+        label = "Waived"
+        observation = cause.fields.get("why") or observation
+        owner = cause.fields.get("owner") or owner
+        due = cause.fields.get("until") or due
     title = tests[0].heading
     if any(test.heading != title for test in tests):
         title = f"{len(tests)} tests, for the same reason"

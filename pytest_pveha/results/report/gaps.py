@@ -39,7 +39,8 @@ def _gaps(verdict: Verdict) -> Iterator[tuple[str, str]]:
     """Yield each gap with its remedy: skipped nodes, unselected tests, ungranted trials, and missing measurements."""
     reported_elsewhere = {RUN, *(test.id for test in verdict.counted_tests)}
     unselected: Counter[tuple[str, str]] = Counter()
-    ungranted, unmeasured = set(), []
+    ungranted = set()
+    unmeasured = []
     for item in verdict.not_proven:
         if item.id in reported_elsewhere or item.code in left_out.UNASKED:
             continue

@@ -35,9 +35,13 @@ class HandOver:
     @classmethod
     def of(cls, oldest_first: Iterable[ComeBack | None]) -> HandOver:
         """Return the newest facts that these runs have."""
-        memory, networks, rto, on_each_node = 0, None, None, 0
+        memory = 0
+        networks = None
+        rto = None
+        on_each_node = 0
         for come_back in filter(None, oldest_first):
-            memory, networks = come_back.guest_memory or memory, come_back.networks or networks
+            memory = come_back.guest_memory or memory
+            networks = come_back.networks or networks
             rto = come_back.shortest_rto or rto
             on_each_node = come_back.memory_on_each_node or on_each_node
         return cls(memory, networks, rto, on_each_node)
@@ -55,7 +59,8 @@ class HandOver:
     def room(self) -> str:
         """The sentences about memory and the networks that work."""
         passed = [name for name, outcome in (self.networks or {}).items() if outcome == Trial.PASSED]
-        gib, each = self.memory // 2**30, self.memory_on_each_node // 2**30
+        gib = self.memory // 2**30
+        each = self.memory_on_each_node // 2**30
         return words.joined(
             f"Any node can fail if guests use at most {each} GiB of memory on each." if each else "",
             f"Only many small, evenly spread guests come close to the limit of {gib} GiB in all." if gib else "",

@@ -126,7 +126,9 @@ class _Page:
 
     def context(self) -> dict[str, Any]:
         """Return all variables of report.html.j2."""
-        run, verdict, environment = self._run, self._verdict, self._environment
+        run = self._run
+        verdict = self._verdict
+        environment = self._environment
         return {
             **self._about_tests(),
             "style": Markup(style()),
@@ -186,7 +188,8 @@ class _Page:
 
     def _about_findings(self, anchors: dict[str, str]) -> dict[str, Any]:
         """Return the findings with links to their tests, and the tests whose details are open at first."""
-        linked, opened = [], []
+        linked = []
+        opened = []
         for finding in findings(self._run):
             test_anchors = [anchors[test] for test in finding.tests if test in anchors]
             linked.append({"finding": finding, "anchors": test_anchors})
@@ -236,7 +239,8 @@ class _Page:
 
     def _facts(self) -> list[tuple[str, str]]:
         """Return the rows of the table about the run, as label and value. Empty ones are left out."""
-        verdict, environment = self._verdict, self._environment
+        verdict = self._verdict
+        environment = self._environment
         facts = {
             "Site": f"{verdict.site} (simulated)" if verdict.simulated else verdict.site,
             "Cluster": environment.cluster,
@@ -297,7 +301,8 @@ def _coverage(coverage_map: CoverageMap) -> dict[str, Any] | None:
     """Return the faults that some run has tried; None if there are none."""
     rows = []
     for row in coverage.rows(coverage_map):
-        proven, never = abridged(row.proven, _MOST_NAMES), abridged(row.never, _MOST_NAMES)
+        proven = abridged(row.proven, _MOST_NAMES)
+        never = abridged(row.never, _MOST_NAMES)
         rows.append({"fault": row.fault.replace("-", " "), "role": row.role, "proven": proven, "never": never})
     if not rows and not coverage_map.uncounted:
         return None
@@ -332,7 +337,8 @@ def _left(left: SiteAtEnd) -> dict[str, Any]:
 
 def _listed(test: JudgedTest, anchors: Mapping[str, str]) -> dict[str, Any]:
     """Return a test for a list that links to its details."""
-    role, anchor = naming.target(test.id), anchors.get(test.id, "")
+    role = naming.target(test.id)
+    anchor = anchors.get(test.id, "")
     return {"badge": of_test(test), "title": test.heading, "role": role, "anchor": anchor}
 
 

@@ -21,7 +21,9 @@ OURS = "pveha"
 RECORD = "record"
 """The name of the entry for the acceptance record."""
 PROPERTY = "pveha.verdict"
-RESULT, MEASURED, NOTE = "pveha.result", "pveha.measured", "pveha.note"
+RESULT = "pveha.result"
+MEASURED = "pveha.measured"
+NOTE = "pveha.note"
 """What people read: the word for the result, the main figure with its objective, and what these don't say."""
 
 

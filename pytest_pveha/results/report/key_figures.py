@@ -100,7 +100,8 @@ def _without_warnings(test: JudgedTest) -> JudgedTest:
 
 def _with_past(figure: KeyFigure, comparison: StoredComparison) -> KeyFigure:
     """Return the figure with its change since the baseline, and with its values in the last runs."""
-    points, change = [], ""
+    points = []
+    change = ""
     for run in comparison.trend:
         is_this_run = run is comparison.trend[-1]
         value = figure.value if is_this_run else run.figures.get(figure.name)
@@ -115,7 +116,8 @@ def _change(figure: KeyFigure, before: float | None, baseline: Baseline) -> str:
     """Return the change since the baseline: ``12 s slower than on 2 January 2026``."""
     if before is None or figure.value is None:
         return ""
-    change, then = figure.value - before, day(baseline.finished)
+    change = figure.value - before
+    then = day(baseline.finished)
     if abs(change) < 1:
         return f"as on {then}"
     text = f"{durations.length(abs(change))} {'slower' if change > 0 else 'faster'} than on {then}"
@@ -140,13 +142,15 @@ def _slowest(name: str, measure: str, tests: Sequence[JudgedTest], names: Mappin
     if not claims:
         return KeyFigure(name, NOT_TESTED, "not measured", about="no test of this run measured it")
     ((worst, count),) = worst_claims(claims)
-    verdict, about = worst.verdict, results.subject_name(worst, names)
+    verdict = worst.verdict
+    about = results.subject_name(worst, names)
     if count > 1:
         about += f", the worst of {count}"
     if worst.observed:
         about += f"; observed: {worst.observed}"
     if ended_early and verdict == "accepted":
-        verdict, about = "inconclusive", f"{about}; another test ended before it could measure it"
+        verdict = "inconclusive"
+        about = f"{about}; another test ended before it could measure it"
     figure = KeyFigure(name, verdict, worst.figure, worst.objective_text, about, worst.value)
     return replace(figure, measure=measure, limit=worst.objective)
 
@@ -154,7 +158,8 @@ def _slowest(name: str, measure: str, tests: Sequence[JudgedTest], names: Mappin
 def _lost_or_twice(tests: Sequence[JudgedTest], names: Mapping[str, str]) -> KeyFigure:
     """Return how many guests never answered again after a fault, or ran on two nodes at the same time."""
     name = "Guests lost or running twice"
-    recoveries, double_run_claims = _judged_claims(tests, *_RECOVERY), _judged_claims(tests, *_TWICE)
+    recoveries = _judged_claims(tests, *_RECOVERY)
+    double_run_claims = _judged_claims(tests, *_TWICE)
     # a recovery without an upper bound means that the guest never responded again
     lost = {claim.subject for claim in recoveries if claim.verdict == "rejected" and claim.high is None}
     twice = {claim.subject for claim in double_run_claims if claim.verdict == "rejected"}

@@ -51,7 +51,8 @@ class Screen(NamedTuple):
 
 def fitted(parts: Sequence[Part]) -> Screen:
     """Return the lines that fit on the screen, the most needed parts first, and the rest. Both keep their order."""
-    room, kept = ROWS, set()
+    room = ROWS
+    kept = set()
     for number in sorted(range(len(parts)), key=lambda number: parts[number].need):
         needed = rows(parts[number].lines)
         if needed <= room or parts[number].need is Need.ALWAYS:
@@ -144,7 +145,8 @@ def verdict(summary: Summary, run: Summary) -> Styled:
     """Return the summary's verdict, followed by the run's first cause with its whole remedy."""
     if not run.causes:
         return terminal.verdict_line(summary)
-    first, sentence = run.causes[0], summary.sentence
+    first = run.causes[0]
+    sentence = summary.sentence
     labelled = f"{terminal.label(first)}{first.sentence}"
     if first.sentence not in sentence:
         sentence = words.joined(sentence, labelled)

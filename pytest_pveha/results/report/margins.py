@@ -23,7 +23,10 @@ def used(claim: Claim) -> float | None:
     This counts the worst value that the error bounds allow, from that of an undisturbed site: 0 seconds, or a slowdown
     of 1. For a minimum, the ratio is inverted. None if there is no such share, as of a count.
     """
-    low, high, limit, undisturbed = claim.low, claim.high, claim.objective, origin(claim)
+    low = claim.low
+    high = claim.high
+    limit = claim.objective
+    undisturbed = origin(claim)
     if claim.unit == "count" or claim.op == "none":
         return None
     if limit is None or limit <= undisturbed or low is None:

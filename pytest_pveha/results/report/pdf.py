@@ -37,7 +37,8 @@ def pdf(files: Mapping[str, bytes]) -> bytes:
     Raises:
         EvidenceError: WeasyPrint can't lay out this page.
     """
-    weasyprint, urls = require(), import_module("weasyprint.urls")
+    weasyprint = require()
+    urls = import_module("weasyprint.urls")
 
     def fetch(self: object, url: str, headers: object = None) -> Any:
         del self, headers

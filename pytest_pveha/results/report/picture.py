@@ -14,9 +14,14 @@ FONT_SIZE: Final = 12.0
 
 _CHARACTER: Final = 6.9
 """The mean width of a character in the widest font that draws the picture."""
-_LEFT, _RIGHT = 144.0, WIDTH - 24.0
+_LEFT = 144.0
+_RIGHT = WIDTH - 24.0
 _NAME: Final = 20
-_TIER, _ROW, _BAR, _AXIS, _GAP = 15.0, 25.0, 19.0, 17.0, 4.0
+_TIER = 15.0
+_ROW = 25.0
+_BAR = 19.0
+_AXIS = 17.0
+_GAP = 4.0
 _TICKS: Final = (10, 30, 60, 120, 300, 600, 1200, 3600, 7200, 21600, 86400)
 _MOST_TICKS: Final = 7
 _FARTHEST_RTO: Final = 2.5
@@ -114,12 +119,14 @@ def draw(lanes: Sequence[Lane], marks: Sequence[Mark]) -> Picture:
     flags = _flags([*marks, *(Mark(rto, f"you allow {limit(rto)}") for rto in rtos)], axis)
     top = max(flag.y for _, flag in flags) + 2 * _GAP
     bottom = top + _ROW * len(lanes)
-    mark_lines, labels = [], []
+    mark_lines = []
+    labels = []
     for mark, flag in flags:
         mark_lines.append(Rule(axis.x(mark.at), flag.y - FONT_SIZE + 2, bottom - _GAP, "moment"))
         labels.append(flag)
     labels += axis.labels(bottom + FONT_SIZE)
-    boxes, rto_lines = [], []
+    boxes = []
+    rto_lines = []
     for number, lane in enumerate(lanes):
         y = top + _ROW * number
         its_boxes, its_labels = _draw_lane(lane, y, axis)
@@ -133,10 +140,12 @@ def draw(lanes: Sequence[Lane], marks: Sequence[Mark]) -> Picture:
 def _draw_lane(lane: Lane, y: float, axis: _Axis) -> tuple[list[Box], list[Label]]:
     """Return the lane's bars at height ``y``, and its labels: its name, and in each bar the first text that fits."""
     baseline = y + (_BAR + FONT_SIZE) / 2 - 1.5  # centres the text in the bar
-    boxes, labels = [], [Label(0.0, baseline, words.short(lane.name, _NAME))]
+    boxes = []
+    labels = [Label(0.0, baseline, words.short(lane.name, _NAME))]
     for bar in lane.bars:
         end = axis.reach if bar.end is None else bar.end
-        left, right = axis.x(bar.begin), axis.x(end)
+        left = axis.x(bar.begin)
+        right = axis.x(end)
         boxes.append(Box(left, y, right - left, _BAR, bar.look))
         fitting = [text for text in bar.labels if _width(text) + 2 * _GAP < right - left]
         if fitting:

@@ -160,7 +160,8 @@ class PlanPage:
 
     @property
     def _running(self) -> list[PlanEntry]:
-        barred, seconds = self._not_running, self._seconds
+        barred = self._not_running
+        seconds = self._seconds
         return [test for test in self.document.destructive_tests if test.id not in barred and test.event_id in seconds]
 
     def _page(self, cut: Cut, width: int) -> Iterator[str]:
@@ -233,7 +234,8 @@ class PlanPage:
 
     def _faults(self, cut: Cut) -> Iterator[str]:
         """Yield the faults as a timetable or in one line, and the number of test guests, as far as ``cut`` allows."""
-        running, test_guests = self._running, self.document.test_guests
+        running = self._running
+        test_guests = self.document.test_guests
         if running and cut < Cut.TIMETABLE:
             yield from _timetable(running, self._seconds, {})
         elif running:
@@ -243,7 +245,8 @@ class PlanPage:
 
     def _faults_in_detail(self) -> Iterator[str]:
         """Yield the timetable, the test guests, and a paragraph for each destructive test."""
-        document, seconds = self.document, self._seconds
+        document = self.document
+        seconds = self._seconds
         if not document.destructive_tests:
             return
         yield from _timetable(document.destructive_tests, seconds, self._not_running)
@@ -260,7 +263,8 @@ class PlanPage:
 
     def _figures(self, cut: Cut) -> Iterator[str]:
         """Yield how many tests run and how many don't, and how long they take."""
-        document, running = self.document, self._running
+        document = self.document
+        running = self._running
         scope = "only what is due" if _has_only_due(document) else SCOPE_MEANINGS[document.scope]
         breaking = f"{counted(len(running), 'test')} would break something ({scope})"
         if self.expected:
@@ -312,7 +316,8 @@ def _site(document: RunPlan, cut: Cut, *, with_window: bool) -> Iterator[str]:
     site = "" if document.site == document.cluster else f", site {document.site}"
     yield f"cluster {document.cluster} ({kind}){site}{nodes}"
     if with_window and (window := document.window):
-        begin, end = datetime.fromisoformat(window.not_before), datetime.fromisoformat(window.not_after)
+        begin = datetime.fromisoformat(window.not_before)
+        end = datetime.fromisoformat(window.not_after)
         hours = document.recurring or length((end - begin).total_seconds())
         yield f"window {begin:%Y-%m-%d %H:%M} to {end:%Y-%m-%d %H:%M %Z}, {hours}"
     if not document.connected:
@@ -426,7 +431,9 @@ def not_granted(rows: Sequence[LeftOutTest]) -> Iterator[str]:
 # --- what is known beforehand
 
 
-_REFUSED, _UNPROVEN, _APART = "would be REFUSED", "will be NOT PROVEN", "does not apply"
+_REFUSED = "would be REFUSED"
+_UNPROVEN = "will be NOT PROVEN"
+_APART = "does not apply"
 _REJECTED = "will be REJECTED"
 _NOT_RUN = (_REFUSED, _UNPROVEN, _APART)
 

@@ -17,7 +17,10 @@ from pytest_pveha.terms import durations
 from pytest_pveha.terms.verdicts import Outcome
 
 _MOST_GUESTS: Final = 4
-_MISSED, _FENCED, _PLACED, _RUNNING = "membership lost", "acknowledged", "start", "running"
+_MISSED = "membership lost"
+_FENCED = "acknowledged"
+_PLACED = "start"
+_RUNNING = "running"
 _STAGES: Final = {
     _MISSED: "The cluster notices the loss",
     _FENCED: "The node is fenced",
@@ -136,7 +139,8 @@ def _lane_of_guest(claim: Claim, names: GuestNames, *, is_accepted: bool) -> Lan
     name = names.guests.get(claim.subject, claim.subject)
     if claim.test_guest or claim.subject in names.test_guests:
         name = "A test guest"
-    earliest, latest = claim.low or 0.0, claim.high
+    earliest = claim.low or 0.0
+    latest = claim.high
     if latest is None:
         watched = durations.length(earliest)
         still_down = Bar(0.0, earliest, "down", (f"down, and not back after {watched}", "down"))

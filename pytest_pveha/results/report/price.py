@@ -70,7 +70,8 @@ def _no_limit(test: str, production: str) -> str:
 
 def price_lines(price: Price, cut: Cut = Cut.NOTHING, width: int = COLUMNS) -> Iterator[str]:
     """Yield the most that the run costs each guest: a summary, a table, and notes on crashes and stalls."""
-    guests, total = price.guests, price.total
+    guests = price.guests
+    total = price.total
     yield _summary(guests)
     if any(map(_is_touched, guests)):
         yield from _table(guests, cut, width)
@@ -179,7 +180,9 @@ def _stalls(stalls: Stalls, cut: Cut) -> str:
 
 def _shutdowns(document: RunPlan, cut: Cut) -> Iterator[str]:
     """Yield the lines about guests that are shut down while a node is tested, or to make room for others."""
-    on_tested_nodes, making_room, reasons = set[str](), set[str](), list[str]()
+    on_tested_nodes = set[str]()
+    making_room = set[str]()
+    reasons = list[str]()
     for emptied in document.emptied:
         on_tested_nodes.update(sid for sid in emptied.shutdowns if sid not in emptied.elsewhere)
         making_room.update(emptied.elsewhere)  # guests that are shut down on other nodes
@@ -226,7 +229,9 @@ def _later_runs(turns: Sequence[EmptiedNode]) -> Iterator[str]:
     """Yield what the proposed consent lets later runs do, when other nodes have their turns."""
     if not turns:
         return
-    restarted, shut_down, downtimes = list[str](), list[str](), list[int]()
+    restarted = list[str]()
+    shut_down = list[str]()
+    downtimes = list[int]()
     for turn in turns:
         restarted += turn.stops.keys() & turn.moves.keys()  # a guest that stops and moves starts on another node
         shut_down += turn.shutdowns
@@ -259,7 +264,8 @@ def staging_lines(document: RunPlan) -> Iterator[str]:
 
 def _how_guests_leave(emptied: EmptiedNode) -> Iterator[str]:
     """Yield a line for each way in which guests leave a node before its tests, and one for those that can't."""
-    live, containers = [], []
+    live = []
+    containers = []
     for sid, target in sorted(emptied.moves.items()):
         if sid not in emptied.stops:
             live.append(f"{sid} to {target}")

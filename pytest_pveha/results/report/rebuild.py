@@ -42,7 +42,8 @@ def section(anchor: str, test: JudgedTest, rebuild: RebuildTimeline) -> dict[str
         )
         for phase, writes in rebuild.phases
     ]
-    times, unmeasured = [], []
+    times = []
+    unmeasured = []
     for measure, subject, remark in rebuild.remarks:
         claim = claims.get((measure, subject))
         if claim is None:

@@ -186,7 +186,8 @@ def counted(results: Iterable[str]) -> str:
 
 def of_test(test: JudgedTest) -> ResultRow:
     """Return the result of a test or step."""
-    claim, felt = main_claim(test), None
+    claim = main_claim(test)
+    felt = None
     if claim and claim.measure == "time_after_return":
         felt = _longest_downtime(test.claims_of(claim.measure))
     note = words.joined(caveat(test), FILES_UNREAD if has_unread_files(test) else "", *_notes(test))
@@ -218,7 +219,9 @@ def of_classic(row: ClassicTest, progress: Completeness | None) -> ResultRow:
     The site's acceptance may overrule the word that this run alone would give. The note then says why, and also if the
     test has failed without a figure that shows it.
     """
-    result_word, claim, note = word_of_classic(row, progress), row.claim, _own_note(row)
+    result_word = word_of_classic(row, progress)
+    claim = row.claim
+    note = _own_note(row)
     if claim and claim.verdict == Outcome.ACCEPTED and row.verdict is not Outcome.ACCEPTED:
         claim = None  # a figure that was met must not adorn a failure
     requirement = progress.classic(row.id) if progress else None

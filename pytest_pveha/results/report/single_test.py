@@ -69,11 +69,15 @@ def details(anchor: str, test: JudgedTest, timeline: TestTimeline | None, names:
 
 class _Test:
     def __init__(self, anchor: str, test: JudgedTest, timeline: TestTimeline | None, names: Mapping[str, str]) -> None:
-        self._anchor, self._test, self._timeline, self._names = anchor, test, timeline, names
+        self._anchor = anchor
+        self._test = test
+        self._timeline = timeline
+        self._names = names
 
     def context(self) -> dict[str, Any]:
         """Return the template's variables for the test. A key ``more_…`` counts the rows that its table leaves out."""
-        test, timeline = self._test, self._timeline
+        test = self._test
+        timeline = self._timeline
         claims = margins.worst(test.claims, _MOST_ROWS)
         outages = self._outages()
         forecast = forecasts.rows(test, self._names)
@@ -133,9 +137,11 @@ class _Test:
 
     def _claims_chart(self, number: int, claims: Sequence[Claim]) -> dict[str, Any]:
         """Return the chart of one measure's claims, only the worst of many. ``number`` makes its id unique."""
-        bars, described = [], []
+        bars = []
+        described = []
         for claim in margins.worst(claims, _MOST_DRAWN):
-            name, result = results.subject_name(claim, self._names), badges.answer(claim.verdict).text
+            name = results.subject_name(claim, self._names)
+            result = badges.answer(claim.verdict).text
             low = claim.low or 0.0
             bars.append(
                 svg.ValueBar(name, claim.value, low, claim.high, claim.objective, claim.verdict, claim.is_minimum)
@@ -266,5 +272,6 @@ def _span(low: float | None, high: float | None) -> str:
     """Return two moments as a span; as one if they read the same."""
     if low is None or high is None:
         return ""
-    first, last = durations.duration(low), durations.duration(high)
+    first = durations.duration(low)
+    last = durations.duration(high)
     return first if first == last else f"{first} to {last}"

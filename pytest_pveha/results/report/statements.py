@@ -47,7 +47,8 @@ def statement(row: JudgedStatement, known: Mapping[str, JudgedTest]) -> Statemen
 
     ``row`` is the judge's stored result, and ``known`` has the run's tests by their ids.
     """
-    text, reason = row.question, row.reason
+    text = row.question
+    reason = row.reason
     tests = tuple(known[test.id] for test in row.tests if test.id in known)
     if row.verdict == WARNING and {test.verdict for test in row.tests} == {NOT_APPLICABLE}:
         return Statement(text, results.OPEN, reason, "The cluster's design rules out its tests.", tests)

@@ -422,7 +422,8 @@ def _steps(run: StoredRun, *, signable: bool) -> tuple[NextStep, ...]:
 
     ``signable`` means that the run is accepted, and had a classic test.
     """
-    environment, progress = run.environment, run.completeness
+    environment = run.environment
+    progress = run.completeness
     if environment.record and progress is not None:
         if progress.steps:
             return progress.steps
@@ -454,7 +455,8 @@ def _notes_of_own_tests(verdict: Verdict) -> Iterator[str]:
 
 def _notes(run: StoredRun, names: GuestNames) -> Iterator[str]:
     """Yield what else the reader of page one must know, with the warnings last."""
-    verdict, owner = run.verdict, run.environment.findings.owner
+    verdict = run.verdict
+    owner = run.environment.findings.owner
     yield from _notes_of_own_tests(verdict)
     if verdict.levels_of_site:
         yield f"The inventory changes the level of {counted(len(verdict.levels_of_site), 'finding')}."

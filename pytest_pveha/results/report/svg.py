@@ -22,14 +22,21 @@ _ROW = 30.0
 _TOP = 34.0
 _CAPTION = 14.0
 _MARGIN = 140.0
-_AXIS, _PANEL, _HEADING = 56.0, 96.0, 46.0
+_AXIS = 56.0
+_PANEL = 96.0
+_HEADING = 46.0
 _CHAR = 7.3
 """Mean width of a character of 13 px in the fonts the page asks for."""
 
 _STEPS = (1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1200, 1800, 3600, 7200, 10800, 21600, 43200, 86400)
 """Distances between an axis's lines that people can add up, in seconds."""
 
-_INK, _SOFT, _LINE, _BLUE, _GREEN, _RED = "#1c2128", "#57606a", "#d5dbe1", "#4a86c5", "#4f9f7a", "#d0483f"
+_INK = "#1c2128"
+_SOFT = "#57606a"
+_LINE = "#d5dbe1"
+_BLUE = "#4a86c5"
+_GREEN = "#4f9f7a"
+_RED = "#d0483f"
 _PAINT = {
     **dict.fromkeys(("bar", "step"), f'fill="{_BLUE}"'),
     **dict.fromkeys(("calm", "good"), f'fill="{_GREEN}"'),
@@ -144,7 +151,8 @@ def steps(ident: str, title: str, description: str, rows: Sequence[PhaseBar]) ->
     parts = [scale.grid(height), scale.labels()]
     for index, row in enumerate(rows):
         y = _TOP + _ROW * index
-        begin, end = scale.x(row.begin), scale.x(row.end if row.end is not None else row.begin)
+        begin = scale.x(row.begin)
+        end = scale.x(row.end if row.end is not None else row.begin)
         css = "step calm" if row.calm else "step"
         parts.append(_label(f"{row.number}  {row.label}", y))
         if row.end is None:
@@ -191,7 +199,8 @@ def curves(ident: str, title: str, description: str, rows: Sequence[Curve], band
     for index, row in enumerate(rows):
         top = _HEADING + (_PANEL + _HEADING) * index
         if band is not None:
-            low, high = scale.x(band.start), scale.x(band.end)
+            low = scale.x(band.start)
+            high = scale.x(band.end)
             parts.append(_rect("band", low, high, top, _PANEL))
             parts.append(_text("demand", (low + high) / 2, top - 4, band.answer, anchor="middle"))
         parts += [_line("fault", scale.x(0.0), top, scale.x(0.0), top + _PANEL), _curve(scale, row, top)]
@@ -204,7 +213,8 @@ def _curve(scale: _Scale, row: Curve, top: float) -> Markup:
     levels = _grid_levels(row)
 
     def y(value: float) -> float:
-        low, high = levels[0], levels[-1]
+        low = levels[0]
+        high = levels[-1]
         share = math.log(max(value, low) / low, high / low) if row.logarithmic else value / high
         return top + _PANEL * (1 - share)
 
@@ -254,8 +264,10 @@ class _Scale:
     """Converts seconds to pixels."""
 
     def __init__(self, low: float, high: float, left: float, right: float) -> None:
-        self.low, self.high = low, high if high > low else low + 1.0
-        self._left, self._right = left, right
+        self.low = low
+        self.high = high if high > low else low + 1.0
+        self._left = left
+        self._right = right
 
     def x(self, value: float) -> float:
         share = (min(max(value, self.low), self.high) - self.low) / (self.high - self.low)
@@ -280,11 +292,14 @@ class _Scale:
     def labels(self, y: float = 0.0) -> Markup:
         """Draw the ticks' labels, in the largest unit that divides them all. They belong above everything else."""
         ticks = self.ticks()
-        size, unit = 1, "s"
+        size = 1
+        unit = "s"
         if _all_of(ticks, 3600):
-            size, unit = 3600, "h"
+            size = 3600
+            unit = "h"
         elif _all_of(ticks, 60):
-            size, unit = 60, "min"
+            size = 60
+            unit = "min"
         return Markup("").join(
             _text("tick", self.x(tick), y + 18, f"{tick / size:g} {unit}" if tick else "0", anchor="middle")
             for tick in ticks
@@ -308,7 +323,9 @@ def _bar(scale: _Scale, row: ValueBar, y: float) -> Markup:
         x = scale.x(reach)
         parts.append(_arrow(x + 2, y + 8))
     elif row.high > row.low:
-        low, high, middle = scale.x(row.low), scale.x(row.high), y + 15
+        low = scale.x(row.low)
+        high = scale.x(row.high)
+        middle = y + 15
         parts.append(_whisker(low, high, middle))
     if row.objective is not None:
         x = scale.x(row.objective)
@@ -322,7 +339,8 @@ def _lane(ident: str, scale: _Scale, row: Lane, y: float) -> Markup:
     """Draw one probe's lane at height ``y``. An outage gets its length written inside if that fits."""
     parts = [_label(row.label, y)]
     for segment in row.segments:
-        low, high = scale.x(segment.start), scale.x(segment.end)
+        low = scale.x(segment.start)
+        high = scale.x(segment.end)
         length = duration(segment.end - segment.start)
         hint = Markup("<title>{}: {} from {} to {}</title>").format(
             row.label, segment.answer, duration(segment.start), duration(segment.end)
@@ -343,7 +361,8 @@ def _outage_overlay(ident: str, left: float, right: float, y: float, length: str
     parts = [hatching.format(ident, _n(left), _n(y + 5), _n(max(right - left, 1.5)))]
     text_width = len(length) * _CHAR
     if right - left > text_width + 16:
-        middle, half = (left + right) / 2, text_width / 2 + 5
+        middle = (left + right) / 2
+        half = text_width / 2 + 5
         parts.append(_rect("plate", middle - half, middle + half, y + 7, 16))
         parts.append(_text("inside", middle, y + 19.5, length, anchor="middle"))
     return parts

@@ -12,8 +12,12 @@ from pytest_pveha.results.report.compared import day
 from pytest_pveha.results.report.key_figures import KeyFigure
 from pytest_pveha.terms import durations
 
-_WIDTH, _HEIGHT = 480, 160
-_LEFT, _RIGHT, _TOP, _BOTTOM = 44.0, _WIDTH - 44.0, 34.0, _HEIGHT - 20.0
+_WIDTH = 480
+_HEIGHT = 160
+_LEFT = 44.0
+_RIGHT = _WIDTH - 44.0
+_TOP = 34.0
+_BOTTOM = _HEIGHT - 20.0
 _MOST_LABELLED_UPDATES: Final = 4
 
 
@@ -64,11 +68,14 @@ class _Chart:
 
     def values(self) -> Iterator[Markup]:
         """Yield the line, a dot for each run, and the first and the last value."""
-        places, labels = [], []
+        places = []
+        labels = []
         for run, point in enumerate(self.figure.trend):
             if point.value is None:
                 continue
-            x, y, value = self.x(run), self.y(point.value), durations.length(point.value)
+            x = self.x(run)
+            y = self.y(point.value)
+            value = durations.length(point.value)
             places.append(f"{x},{y}")
             is_low = y > _BOTTOM - 24
             labels.append(_text(x, y - 8 if is_low else y + 17, value, "middle"))

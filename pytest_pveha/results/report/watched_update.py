@@ -94,7 +94,9 @@ def _reboot(row: UpdateReboot) -> str:
 
 def _move(row: UpdateMove) -> str:
     """Return one move of a guest during the update, as a clause."""
-    guest, source, target = row.guest, row.from_, row.to
+    guest = row.guest
+    source = row.from_
+    target = row.to
     took = "" if row.seconds is None else f" in {durations.length(row.seconds)}"
     if row.how == "failed migration":
         return f"a migration of {guest} off {source} failed"

@@ -50,7 +50,8 @@ def host_losses(state: ClusterState) -> dict[str, HostLoss]:
     if not site.has_ceph and not any(storage.type in CEPH_TYPES for storage in state.storages.values()):
         return {}
     try:
-        daemons, status = site.ceph.daemons(state.online), site.ceph.status()
+        daemons = site.ceph.daemons(state.online)
+        status = site.ceph.status()
         pools = site.ceph.pools(state.online)
     except SiteError as error:
         # "no Ceph here" is an answer; any other error becomes a caveat (``unknown`` is an ordered set of sentences)

@@ -163,7 +163,8 @@ class _Restarts:
 
     def _timed(self, outcome: TimedOutcome, task: float, queues: Collection[_Queue]) -> TimedOutcome:
         """Add when the guest starts and responds. ``task`` has the seconds of its own start task."""
-        state, manager = self._state, self._state.manager
+        state = self._state
+        manager = self._state.manager
         # None means that the master was lost earlier, and has no successor yet
         master_is_lost = manager.master in self._lost if manager.master in state.online else None
         fence = timing.fenced(master=master_is_lost, noticed=state.ring.settles, lives_on=self._lives_on)

@@ -132,7 +132,8 @@ def _waits(lost: Iterable[TimedOutcome], took: Mapping[str, int]) -> dict[str, f
     The wait comes from its place in HA's order, or from start tasks: those queued before it, and its own.
     ``took`` has the seconds of the start tasks by VMID.
     """
-    latest_starts, for_tasks = {}, {}
+    latest_starts = {}
+    for_tasks = {}
     for guest in lost:
         if guest.starts:
             _, latest_starts[guest.sid] = guest.starts

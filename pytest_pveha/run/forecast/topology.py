@@ -69,7 +69,8 @@ def topology(state: ClusterState, links: Mapping[int, Mapping[str, str]], ceph_h
 
     ``links`` has each node's address by the number of the link.
     """
-    manager, names = state.manager, sorted(state.membership.online)
+    manager = state.manager
+    names = sorted(state.membership.online)
     nodes = tuple(
         NodePart(
             name,

@@ -90,9 +90,11 @@ def what_if(site: Site, measured: MeasuredTimes = _UNMEASURED, rto: Mapping[str,
     Raises:
         SiteError: the members, HA's state or the list of guests can't be read.
     """
-    state, rto = ClusterState(site, needs=True), rto or {}
+    state = ClusterState(site, needs=True)
+    rto = rto or {}
     state.read_hardware(state.running)
-    ceph, links = host_losses(state), state.site.cluster.links()
+    ceph = host_losses(state)
+    links = state.site.cluster.links()
     layout = topology(state, links, ceph)
     rows = [
         *(_node(state, node.name, ceph.get(node.name), measured, rto) for node in layout.nodes),
@@ -114,7 +116,8 @@ def _node(
         return FailureRow("node", node, title, (f"{node} is offline already.",))
     guests = [node_loss.with_data_loss(state, guest) for guest in node_loss.outcomes(state, [node], measured)]
     guests = [_with_start_at_boot(state, guest) for guest in guests]
-    lines, stopped = [], []
+    lines = []
+    stopped = []
     quorate = node_loss.keeps_quorum(state, [node])
     if not quorate:
         others = [name for name in state.online if name != node]
@@ -144,7 +147,9 @@ def _node(
 
 def _room(state: ClusterState, room: str, measured: MeasuredTimes, rto: Mapping[str, float]) -> FailureRow:
     """Return the row for the loss of a room's nodes, and of the quorum device if it stands there."""
-    layout, votes, title = state.site.layout, state.votes, f"room {room} fails"
+    layout = state.site.layout
+    votes = state.votes
+    title = f"room {room} fails"
     lost = [node for node in layout.rooms[room] if node in state.online]
     left = votes.left(lost, device=layout.device_room != room)
     if left < votes.needed:
@@ -205,7 +210,8 @@ def _resets(state: ClusterState, nodes: Sequence[str]) -> Iterator[str]:
     if resetting and len(resetting) == len(state.online):
         yield "All nodes reset themselves, and all guests stop."
     elif resetting:
-        one, several = "{nodes} resets itself, and its guests stop.", "{nodes} reset themselves, and their guests stop."
+        one = "{nodes} resets itself, and its guests stop."
+        several = "{nodes} reset themselves, and their guests stop."
         yield about(resetting, one, several)
     if rest := [node for node in nodes if node not in resetting]:
         yield f"Guests on {listed(rest)} keep running, but none can be started or changed."
@@ -247,7 +253,8 @@ def _with_bridges(
 ) -> FailureRow:
     """Add the guests to a link's row whose bridges have no other NICs than the ``failed`` ones of their nodes."""
     cut_off: dict[str, TimedOutcome] = {}
-    bridges, single_point = set(), row.single_point
+    bridges = set()
+    single_point = row.single_point
     for sid, node in state.running.items():
         hardware = state.hardware(sid) if node in wirings else None
         for bridge in sorted({nic.link.bridge for nic in hardware.nics} if hardware else ()):
@@ -387,10 +394,12 @@ def _ceph_host(state: ClusterState, host: str, loss: HostLoss) -> FailureRow:
 
 def _quorum_device(state: ClusterState) -> Iterator[FailureRow]:
     """Yield the row for the quorum device's failure, if the cluster has one."""
-    device, votes = state.device, state.votes
+    device = state.device
+    votes = state.votes
     if device is None:
         return
-    left, title = votes.left(device=False), "the quorum device fails"
+    left = votes.left(device=False)
+    title = "the quorum device fails"
     if left < votes.needed:
         hit = _stopped_by_resets(state, state.online)
         lost = f"The cluster loses quorum: it needs {votes.needed} votes and keeps {left}."

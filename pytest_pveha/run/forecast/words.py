@@ -129,11 +129,13 @@ def _objectives(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
     """Say which guests miss their RTO, and then which guests may miss it."""
     late = (outcome for outcome in outcomes if outcome.misses_rto)
     for group in _groups(late, lambda outcome: outcome.rto):
-        one, several = "{guests} misses its RTO of {rto}.", "{guests} miss their RTO of {rto}."
+        one = "{guests} misses its RTO of {rto}."
+        several = "{guests} miss their RTO of {rto}."
         yield about(_names(group), one, several, rto=length(group[0].rto or 0))
     maybe_late = (outcome for outcome in outcomes if outcome.misses_rto is None and _may_be_late(outcome))
     for group in _groups(maybe_late, lambda outcome: outcome.rto):
-        one, several = "{guests} may miss its RTO of {rto}.", "{guests} may miss their RTO of {rto}."
+        one = "{guests} may miss its RTO of {rto}."
+        several = "{guests} may miss their RTO of {rto}."
         yield about(_names(group), one, several, rto=length(group[0].rto or 0))
 
 

@@ -33,7 +33,8 @@ def ask_alerts(site: Site) -> Iterator[PreflightAnswer]:
         return
 
     def read() -> Answer:
-        alerts, names = monitoring.source.read(), NameFinder(monitoring.names)
+        alerts = monitoring.source.read()
+        names = NameFinder(monitoring.names)
         ours = []
         for alert in alerts:
             if subjects := names.subjects_in(alert.text):

@@ -35,7 +35,8 @@ class Collected(NamedTuple):
 
 def assignment_of(selection: Selection, collected: Collected, given: Given, staging: Staging) -> Plan:
     """Return the run's plan. A test that applies, isn't selected, and has no reason yet gets one here."""
-    selected, campaign = selection.tests, given.request.campaign
+    selected = selection.tests
+    campaign = given.request.campaign
     destructive = any(not test.only_looks for test in selected)
     if not destructive:
         staging = Staging()

@@ -192,7 +192,8 @@ class NextSteps:
 
     def _for_pytest(self) -> list[str]:
         """Return the paths and options that ``pveha plan`` only passes on."""
-        config, words = self._config, list[str]()
+        config = self._config
+        words = list[str]()
         if config.args_source is config.ArgsSource.ARGS:
             words += [self._short(Path(word)) for word in config.args]
         if config.getoption("--pveha-if-due") and preset_of(config).ends_with_record:

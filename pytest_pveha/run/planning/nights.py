@@ -50,7 +50,8 @@ def nights_left(verdict: Verdict, tests: Iterable[SuiteTest], planned: Mapping[s
         has_closed: the consent's window has closed during the run.
     """
     events = {test.id: event_of(test) for test in tests}
-    done, left = set(), set()
+    done = set()
+    left = set()
     for result in verdict.tests:
         event = events.get(result.id, result.id)
         if result.is_accepted:

@@ -47,14 +47,16 @@ MARKED_RESTORE = 90.0
 MARKED_BOOT = 130.0
 """Seconds for a node's boot, which the marks include."""
 
-BESIDE_FAILOVER, SAVED_BY_RESET = 210.0, 60.0
+BESIDE_FAILOVER = 210.0
+SAVED_BY_RESET = 60.0
 """A node that resets itself boots while its guests fail over. The marks include so many seconds of that boot, and a
 faster one saves no more than so many."""
 
 REPLICATIONS = 150.0
 """Seconds in which replication jobs run before a power loss, and turn round twice after it: each waits for a minute."""
 
-BATCH, AROUND_MOVES = 35.0, 30.0
+BATCH = 35.0
+AROUND_MOVES = 30.0
 """Seconds for HA's rounds and the probes with each few guests that move, and for watching before and after all."""
 
 ROUTE = 70.0
@@ -66,7 +68,8 @@ RESTARTS = 45.0
 VM_RESTART = 120.0
 """Seconds that it adds if a VM shuts down and boots in place of its live migration."""
 
-TEST_GUESTS, SEVERAL_REPLICAS = 60.0, 120.0
+TEST_GUESTS = 60.0
+SEVERAL_REPLICAS = 120.0
 """Seconds in which test guests are created and later removed, and how many more if they have several replicas."""
 
 _CLEAN = frozenset({CleanReboot.kind, CleanPowerOff.kind})
@@ -279,10 +282,12 @@ def _with_migrations(pace: Pace, site: Site) -> Pace:
     """
     cluster = site.cluster
     vms = [row for row in cluster.guests().values() if row.status == "running" and GuestId.of(row.sid).is_vm]
-    network, addresses = migration.network(cluster), cluster.addresses()
+    network = migration.network(cluster)
+    addresses = cluster.addresses()
     speeds = site.nodes.answering(lambda node: migration.link_speed(node, network, addresses.get(node.name, "")))
     link = PAYLOAD * min(filter(None, speeds.values()), default=ASSUMED)
-    limit, workers = migration.limit(cluster) or inf, cluster.max_workers()
+    limit = migration.limit(cluster) or inf
+    workers = cluster.max_workers()
     times = {row.sid: migration_time([row.memory], link, limit, workers) for row in vms}
     for node in site.nodes.names:
         sizes = [row.memory for row in vms if row.node == node and row.ha_state]

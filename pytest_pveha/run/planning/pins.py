@@ -259,7 +259,8 @@ class Pins:
 
     def why_master_stays(self) -> str | None:
         """Return why the consent forbids stopping the master's CRM. A new consent would add a missing grant."""
-        inventory, master = self.known.inventory, self.known.scene.master
+        inventory = self.known.inventory
+        master = self.known.scene.master
         if not master or self.chosen:  # an update has chosen its nodes itself
             return None
         if master in inventory.never_touch:
@@ -346,7 +347,8 @@ class Pins:
         """
         never_touch = self.known.inventory.never_touch
         for node in sorted(set(nodes) - never_touch - {planned.node for planned in self.emptied}):
-            evacuation, refused = self.evacuations.of(node), self.evacuations.refusals(node)
+            evacuation = self.evacuations.of(node)
+            refused = self.evacuations.refusals(node)
             if self._asks_consent_for(node):
                 refused = tuple(why for why in refused if why.code not in NOT_GRANTED)
             if refused and node in self._tested_nodes:  # its guests crash, so it has its turn without being emptied
@@ -366,7 +368,8 @@ class Pins:
             misfits: returns how many of the run's events a node doesn't suit well.
         """
         test = judging[0]
-        nodes, earlier_nodes = self._candidates(test), self._nodes_of(test)
+        nodes = self._candidates(test)
+        earlier_nodes = self._nodes_of(test)
         if not nodes:
             return self._leave_out(judging, left_out.SPARES_PRODUCTION(mode=self.known.inventory.production))
         # a role such as other-2 needs a node that the test hasn't hit yet
@@ -399,9 +402,11 @@ class Pins:
         refused = self._refusals(test, node)
         codes = {why.code for why in refused}
         if self._empties(test, node):
-            cost, idleness = self._cost(node, misfits), 0
+            cost = self._cost(node, misfits)
+            idleness = 0
         else:  # production may crash, and the node with most HA guests proves most
-            cost, idleness = _Cost(), -scene.busy.get(node, 0)
+            cost = _Cost()
+            idleness = -scene.busy.get(node, 0)
         return _Rank(
             unfit=max(fit, Fit.PARTLY),
             cannot_be_emptied=bool(codes - {STOPS_NOT_GRANTED.name}),

@@ -102,7 +102,8 @@ class Planner:
         if not self._proposes_consent or not staging.later_turns:
             return priced
         # The proposed consent must also cover the nodes that later runs will empty.
-        injecting, rates = injecting_tests(tests, known.scene), rates_of(known.scene, pace, known.history)
+        injecting = injecting_tests(tests, known.scene)
+        rates = rates_of(known.scene, pace, known.history)
         later_turns = []
         for turn in staging.later_turns:
             seconds = longest_evacuation(turn, staging, injecting, known.history.seconds, pace)
@@ -239,7 +240,8 @@ def rates_of(scene: PlanScene, pace: Pace, history: History) -> Rates:
 
 def _later_turn(evacuation: Evacuation, seconds: float, rates: Rates) -> EmptiedNode:
     """Return the row for a later run's evacuation of that length, with the downtime of each guest that stops."""
-    downtime, stops = {}, evacuation.stops
+    downtime = {}
+    stops = evacuation.stops
     for guest in rates.scene.guests:
         if guest.id in stops:
             downtime[guest.id] = rates.of_evacuation(guest, evacuation, seconds).downtime

@@ -51,14 +51,16 @@ class _Question(NamedTuple):
 
     def calls(self, faults: Faults) -> list[AbstractContextManager[object]]:
         """Call the verb with the target's handles, and return what each call has returned."""
-        site, make = faults.run.site, partial(self.make, faults, **dict(self.arguments))
+        site = faults.run.site
+        make = partial(self.make, faults, **dict(self.arguments))
         if self.of == "cluster":
             return [make()]
         if self.of == "node":
             return [make(site.nodes[self.target])]
         if self.of == "guest":
             return [make(_guest(site, self.target))]
-        storage, nodes = served(site, self.target, lambda: site.clock.deadline(READ)), SiteNodes(site, site.nodes)
+        storage = served(site, self.target, lambda: site.clock.deadline(READ))
+        nodes = SiteNodes(site, site.nodes)
         if self.of == "storage":
             return [make(storage)]
         node = None

@@ -52,7 +52,8 @@ def ask_faults(inventory: InventoryFile, observer: Observer, unusable: Collectio
     Args:
         unusable: the nodes whose BMCs don't respond to us, or refuse our login.
     """
-    site, equipment = observer.site, Equipment(observer.site)
+    site = observer.site
+    equipment = Equipment(observer.site)
     declared = [fault.prerequisites for fault in granted_faults(inventory)]
     victims = site.nodes.named(name for name in site.nodes.names if grants(inventory, target=name))
     findings: list[Finding] = []
@@ -119,7 +120,8 @@ def _answers(what: str, findings: Sequence[Finding], otherwise: str) -> list[Pre
 
 def refusing_some(what: str, findings: Iterable[Finding]) -> list[PreflightAnswer]:
     """Return an answer for each finding, which blocks only some tests. Only the first names a shared remedy."""
-    answers, seen_remedies = [], set()
+    answers = []
+    seen_remedies = set()
     for finding in findings:
         answer = PreflightAnswer.of(what, finding.advising("") if finding.remedy in seen_remedies else finding)
         answers.append(replace(answer, refuses_some=True))

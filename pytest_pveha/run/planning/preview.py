@@ -108,7 +108,8 @@ class Preview:
     @property
     def may_narrow(self) -> bool:
         """Whether the plan can tell what is due, and no standing consent or its signature needs the whole plan."""
-        inventory, proposal = self._inventory, self._proposal
+        inventory = self._inventory
+        proposal = self._proposal
         if self._findings.gaps is None:  # it is no whole acceptance, or the site wasn't read
             return False
         if self._standing_window is not None and (self._proposes_consent or needed(inventory)):
@@ -128,7 +129,9 @@ class Preview:
         Gaps and offers stay those of the whole acceptance. So does the proposed consent, except for its window.
         """
         whole = self._findings
-        self._asked, self._tests, self._is_narrowed = asked, tests, True
+        self._asked = asked
+        self._tests = tests
+        self._is_narrowed = True
         self._findings = replace(
             self._survey(), gaps=whole.gaps, offers=whole.offers, withheld_restarts=whole.withheld_restarts
         )
@@ -155,7 +158,8 @@ class Preview:
         risks = self._risks()
         approval_risks = also_approved(findings.document, self._tests, findings.decisions, history)
         document = replace(findings.document, risks=(*risks, *approval_risks))
-        only_due, hindered = False, findings.expects_trouble
+        only_due = False
+        hindered = findings.expects_trouble
         gaps: Sequence[Gap] = ()  # without those of a new kernel, which no permission closes
         repairs: Sequence[Repair] = ()
         will_reject = False
@@ -165,7 +169,8 @@ class Preview:
             reopened = findings.kernel_change.gaps(record.proven) if findings.kernel_change else []
             document = replace(document, stays_unproven=(*reopened, *gaps))
             only_due = record.is_begun
-            repairs, will_reject = record.repairs, record.will_reject
+            repairs = record.repairs
+            will_reject = record.will_reject
             hindered = hindered or will_reject
         checksum = self._save(document)
 
@@ -178,7 +183,8 @@ class Preview:
         page = replace(page, repairs=repairs, will_reject=will_reject, next_step=next_step)
         page = replace(page, awaiting_repairs={gap.id for gap in gaps if gap.remedy and repairs})
         the_list = repair_lines(repairs, width, rejects=will_reject or bool(page.rejections))
-        proposal, handover = [], None
+        proposal = []
+        handover = None
         if self._proposes_consent:
             proposal = ["", *as_yaml(self._proposal)]
             if self._proposal is not None and document.connected:
@@ -189,7 +195,8 @@ class Preview:
             page = replace(page, offers=[*findings.shortages, *self._withheld_restarts(gaps), *questions])
         if handover:  # the next step depends on the owner's answer
             page = replace(page, next_step="")
-            handover, the_list = replace(handover, repairs=the_list), []
+            handover = replace(handover, repairs=the_list)
+            the_list = []
         lines = page.lines(
             details=self._config.get_verbosity() > 0, width=width, following=[*the_list, *proposal], asks=bool(handover)
         )
@@ -235,7 +242,8 @@ class Preview:
         tests = self._injecting
         if not self._proposes_consent:  # a new consent would grant every test
             tests = watchdogs.counted_on(tests, self._inventory)
-        document, history = self._findings.document, self._asked.history
+        document = self._findings.document
+        history = self._asked.history
         return [*watchdogs.untried(document, tests, history), *known_losses(document, history), *self._findings.risks]
 
     def _save(self, document: RunPlan) -> str:
@@ -281,7 +289,8 @@ class Preview:
 
     def _price_refusal(self) -> str | None:
         """Return why the consent refuses the price. All tests count, because a run checks its price before its gate."""
-        consent, findings = self._inventory.model.consent, self._findings
+        consent = self._inventory.model.consent
+        findings = self._findings
         if consent is None or consent.max_downtime is None or findings.document.price is None:
             return None
         facts = DecisionFacts(self._inventory, self._asked.history, findings.scene)
@@ -332,7 +341,8 @@ class Preview:
         """Return the proposal for the ``pveha`` command; None unless that waits for one."""
         if not os.environ.get(CONSENT_FILE) or self._proposal is None or self._plan_understates_proposal():
             return None
-        needs_approval, change = needed(self._inventory), self._findings.kernel_change
+        needs_approval = needed(self._inventory)
+        change = self._findings.kernel_change
         return Handover(
             block="\n".join(as_yaml(self._proposal)),
             next_step=steps.after_grant(unsigned=needs_approval, hindered=hindered, is_new=True),

@@ -23,7 +23,8 @@ from pytest_pveha.terms.shutdown_policies import Handling, handlings
 GUEST_BOOT = 30.0
 """Seconds for the boot of a guest that no run has measured."""
 
-VM_SHUTDOWN, UNTIMED_VM_BOOT = 60.0, 180.0
+VM_SHUTDOWN = 60.0
+UNTIMED_VM_BOOT = 180.0
 """Seconds for the shutdown and offline migration of a VM whose boot is to be timed, and for that boot."""
 
 STALL = 45
@@ -198,7 +199,8 @@ def _of_strike(strike: Strike, rates: Rates) -> tuple[dict[str, Cost], Cost]:
     combined = strike.footprint.combined
     costs = {}
     for sid in node_costs.keys() | direct_costs.keys():
-        by_node, directly = node_costs.get(sid, Cost()), direct_costs.get(sid, Cost())
+        by_node = node_costs.get(sid, Cost())
+        directly = direct_costs.get(sid, Cost())
         costs[sid] = by_node | directly if combined else by_node + directly
     return costs, node_total + Cost.worst(direct_costs.values(), 1 if combined else len(direct_costs))
 

@@ -121,7 +121,8 @@ def proposed_consent(
     inventory: InventoryFile, plan: RunPlan, scene: PlanScene, request: ConsentRequest
 ) -> ProposedConsent | None:
     """Return the consent for that plan; None if all its targets are under ``never_touch``."""
-    model, never = inventory.model, inventory.never_touch
+    model = inventory.model
+    never = inventory.never_touch
     hit = _possible_targets(inventory, plan, request)
     if hit and hit <= never:
         return None
@@ -213,7 +214,8 @@ def _possible_targets(inventory: InventoryFile, plan: RunPlan, request: ConsentR
     """Return the nodes, guests and storages that runs with this consent may hit."""
     if request.only:
         return {request.only}
-    model, tests = inventory.model, plan.destructive_tests
+    model = inventory.model
+    tests = plan.destructive_tests
     hit = {emptied.node for emptied in _evacuations(plan)} | _restores_without_room(plan)
     for test in tests:
         hit.update(test.target_names)
@@ -311,7 +313,9 @@ def _after_first_loss(inventory: InventoryFile, request: ConsentRequest) -> Lite
 
 def _needed_stops(evacuations: Iterable[EmptiedNode]) -> _Stops:
     """Sort the guests that these evacuations stop by the consent's key that must name them."""
-    clean, for_memory, restarts = list[str](), list[str](), list[str]()
+    clean = list[str]()
+    for_memory = list[str]()
+    restarts = list[str]()
     for emptied in evacuations:
         clean += [sid for sid in emptied.stops if sid not in (*emptied.for_memory, *emptied.restarts)]
         for_memory += emptied.for_memory
@@ -325,7 +329,8 @@ def _stops(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest, nam
     No list covers a guest that must keep running. ``names`` has what to write in place of an id.
     """
     is_standing = request.standing is not None and empties_nodes(inventory.production)
-    written, granted = _Stops.of(inventory.written.consent), _Stops.of(inventory.model.consent)
+    written = _Stops.of(inventory.written.consent)
+    granted = _Stops.of(inventory.model.consent)
     # add a tag by which the owner can allow the restart of later guests
     if is_standing and not any(entry.startswith("tag:") for entry in written.clean_stops):
         written = written._replace(clean_stops=(*written.clean_stops, MAY_RESTART))

@@ -26,7 +26,8 @@ def ask_configuration(inventory: InventoryFile, observer: Observer) -> Iterator[
     A check that can't tell decides nothing, so it is a warning here.
     """
     for result in (*other_checks(inventory, observer, interlock=False), *standby_checks(inventory, observer)):
-        title, findings = result.check.title, inventory.levels.of(result.findings)
+        title = result.check.title
+        findings = inventory.levels.of(result.findings)
         if not findings:
             yield PreflightAnswer("yes", title, result.answer.saw)
         for finding in findings:
@@ -49,7 +50,8 @@ def ask_losses(inventory: InventoryFile, observer: Observer) -> Iterator[Preflig
 
     Doesn't check which guests may go down with a node, or stay down: the consent decides that, and the plan lists it.
     """
-    reaches, dry_run = node_losses(inventory), DryRun(observer, site_terms(inventory))
+    reaches = node_losses(inventory)
+    dry_run = DryRun(observer, site_terms(inventory))
     nodes_of: dict[Finding, list[str]] = {}
     for name, reach in reaches.items():
         for finding in dry_run.objections(reach):

@@ -57,7 +57,8 @@ def ask_evacuations(inventory: InventoryFile, site: Site, own: Sequence[OwnGuest
 
 def _obstacles(inventory: InventoryFile, site: Site, own: Sequence[OwnGuest]) -> list[Finding]:
     """Return the first obstacle of each granted node; nothing as soon as one node can be emptied."""
-    evacuations, obstacles = Evacuations(inventory, site, own), []
+    evacuations = Evacuations(inventory, site, own)
+    obstacles = []
     for node in site.nodes.names:
         if not grants(inventory, target=node):
             continue
@@ -160,7 +161,8 @@ def room_for_drill(inventory: InventoryFile, site: Site) -> list[str]:
         return [f"We can't tell how much memory and space the copies take: {error}."]
     lines = []
     if together := [step for step in steps if step.is_together]:
-        memory, size = sum(step.memory for step in together), sum(step.size for step in together)
+        memory = sum(step.memory for step in together)
+        size = sum(step.size for step in together)
         lines.append(
             f"If the consent grants {ClosedNetwork.family}, {len(together)} of {len(site.standby.guests)} guests run "
             f"together on temporary bridges of {together[0].node}. They take up to {gib(memory)} of memory, and up to "
@@ -169,7 +171,8 @@ def room_for_drill(inventory: InventoryFile, site: Site) -> list[str]:
         )
     may_connect = grants(inventory, fault=ClosedNetwork.family)
     if alone := [step for step in steps if not (step.is_together and may_connect)]:
-        memory, size = max(step.memory for step in alone), max(step.size for step in alone)
+        memory = max(step.memory for step in alone)
+        size = max(step.size for step in alone)
         lines.append(
             f"These guests are restored one at a time, with up to {gib(memory)} of memory and {gib(size)} of space: "
             f"{', '.join(step.sid for step in alone)}."

@@ -59,7 +59,8 @@ class Strikes:
         for test, subject in tests:
             if not (self.new_consent or granted(test, self.inventory, on_any_target=True)):
                 continue
-            strike, role_number = self._strike(test, subject), place_of(test.role)
+            strike = self._strike(test, subject)
+            role_number = place_of(test.role)
             # it hits only test guests, so production feels nothing but Ceph's stalls
             if test.pin.emptied or test.footprint.guest in self.inventory.own_ids:
                 stalls = strike.stalls * (test.footprint.in_a_row or 1)
@@ -83,7 +84,8 @@ class Strikes:
         A site's own test that names neither that number nor a target may loop over all nodes. That is a guess, so it
         must not make a consent's ``max_downtime`` refuse the run.
         """
-        footprint, consent = test.footprint, self.inventory.model.consent
+        footprint = test.footprint
+        consent = self.inventory.model.consent
         may_loop = test.has_no_limit and footprint.on_nodes and not footprint.targets and not footprint.site_reset
         if may_loop and (consent is None or consent.max_downtime is None):
             return len(self.inventory.model.nodes)
@@ -101,10 +103,12 @@ class Strikes:
     def _strike(self, test: SuiteTest, subject: PlannedTest) -> Strike:
         """Return the nodes and guests that the test may hit within the consent, and how many nodes at most."""
         assert test.declared is not None
-        footprint, model = test.footprint, self.inventory.model
+        footprint = test.footprint
+        model = self.inventory.model
         nodes, count = self._nodes(test, subject) if footprint.on_nodes else ([], 0)
         if footprint.resets_all_nodes:
-            nodes, count = list(model.nodes), len(model.nodes)
+            nodes = list(model.nodes)
+            count = len(model.nodes)
         guests = [footprint.guest] if footprint.guest else [guest.id for guest in model.ha_guests]
         if never_crashes(self.inventory.production) and not footprint.guest:  # the guard lets only live migrations pass
             footprint = replace(footprint, on_guests=footprint.on_guests & {Effect.MOVE}, only_migrates=True)
@@ -127,7 +131,8 @@ class Strikes:
 
         The count follows from the test's role: one node, a room without the tiebreaker's, or one side of a cut.
         """
-        nodes, rooms = list(self.inventory.model.nodes), rooms_of(self.inventory)
+        nodes = list(self.inventory.model.nodes)
+        rooms = rooms_of(self.inventory)
         if test.footprint.losses > 1:
             return nodes, max(test.footprint.losses, side_size(test.role))
         if is_single(test.role):

@@ -22,7 +22,9 @@ class Targets:
     """Asks the site about possible targets. The first question connects, and raises a PvehaError if that fails."""
 
     def __init__(self, inventory: InventoryFile, of: str, stack: ExitStack) -> None:
-        self._inventory, self._of, self._stack = inventory, of, stack
+        self._inventory = inventory
+        self._of = of
+        self._stack = stack
 
     def has(self, needs: Iterable[Need], name: str) -> bool:
         """Return whether that target has all it needs."""

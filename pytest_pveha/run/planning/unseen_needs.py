@@ -111,7 +111,8 @@ def _recovered(cluster: ClusterState, inventory: InventoryFile) -> Iterator[Reco
         for sid, outcome in cluster.failover(LostParts(frozenset({node}))).items():
             if outcome.fate != "restarts" or sid not in watched:
                 continue
-            guest, hardware = watched[sid], cluster.hardware(sid)
+            guest = watched[sid]
+            hardware = cluster.hardware(sid)
             storages = {drive.storage for drive in hardware.drives if not drive.medium} if hardware else set()
             has_network_probe = bool(guest.probes or guest.slow_ports or guest.hosts)
             responds = not guest.shows_only_its_process

@@ -68,8 +68,12 @@ class Cables:
         register: Register,
     ) -> None:
         self._trial = next((trial for trial in staging.trials if isinstance(trial, CableTrial)), None)
-        self._stage, self._changes, self._observer = stage, changes, changes.observer
-        self._guard, self._permission, self._register = guard, permission, register
+        self._stage = stage
+        self._changes = changes
+        self._observer = changes.observer
+        self._guard = guard
+        self._permission = permission
+        self._register = register
         self._tried: set[str] = set()
         self._numbers = count(1)
 
@@ -85,7 +89,8 @@ class Cables:
                 self._stage.run_on_empty_node(self._trial, node, self.carry_alone)
 
     def carry_alone(self, node: str, bond: Bond, member: str, seconds: float, *, is_shared: bool) -> None:
-        name, dead_men = f"{BondMemberAlone.kind}-{next(self._numbers)}", self._changes.dead_men
+        name = f"{BondMemberAlone.kind}-{next(self._numbers)}"
+        dead_men = self._changes.dead_men
         fault = BondMemberAlone.of(dead_men.tag(name), node, bond, member, seconds, is_shared=is_shared)
         self._permission.allow_trial(fault, node)
         self._guard.interlock(fault.reach, ())

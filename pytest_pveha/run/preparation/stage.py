@@ -369,7 +369,8 @@ class Stage:
         Outdated trials are repeated first. Guests that are shut down get their downtime counted, and tests don't see
         them.
         """
-        began, self._moves_ended = self._site.clock.now().mono, None
+        began = self._site.clock.now().mono
+        self._moves_ended = None
         self._checkpoint()
         if self._production_on(node):
             self._refuse_if_shaken()
@@ -412,7 +413,8 @@ class Stage:
         """Return the moves and shutdowns that empty the node now. Raises PreflightRefused if they aren't allowed."""
         if not grants(self._inventory, target=node):
             raise refusal(NOT_EMPTIED, f"{node} isn't emptied, because the consent grants no fault there")
-        software, allowed = self._observer.found_software, self._allowed.get(node, NO_ALLOWANCE)
+        software = self._observer.found_software
+        allowed = self._allowed.get(node, NO_ALLOWANCE)
         with one_pass(self._site.clock):
             evacuations = Evacuations(
                 self._inventory,
@@ -692,7 +694,8 @@ class Stage:
         (``Unproven``).
         """
         has_displaced_guests = bool(self._changes.of(Moved) or self._changes.of(Stopped))
-        restore_begun, self._moves_ended = False, None
+        restore_begun = False
+        self._moves_ended = None
         try:
             if has_displaced_guests and not self._changes.of(Unproven):
                 title = f"The production guests return to {evacuation.node}, and work there."

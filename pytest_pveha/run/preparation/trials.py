@@ -99,7 +99,8 @@ class Trials:
 
     def run_late(self, checkpoint: Checkpoint) -> bool:
         """Run the trials that have waited for the restores. Return whether there were any."""
-        late, self.late = self.late, []
+        late = self.late
+        self.late = []
         for trial in late:
             self._attempt(trial, None, checkpoint)
         return bool(late)

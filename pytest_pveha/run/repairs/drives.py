@@ -36,12 +36,15 @@ class DriveRepairs:
     """Chooses the repairs of one look. It doesn't give a storage's free space twice. Raises SiteError."""
 
     def __init__(self, cluster: ClusterState, facts: MoveFacts) -> None:
-        self._cluster, self._facts = cluster, facts
+        self._cluster = cluster
+        self._facts = facts
         self._given: Counter[str] = Counter()
 
     def of(self, sid: str, nodes: Collection[str]) -> Iterator[Repair]:
         """Yield what lets the running guest find its drives on these other nodes."""
-        guest, home, disks = GuestId.of(sid), self._cluster.running[sid], []
+        guest = GuestId.of(sid)
+        home = self._cluster.running[sid]
+        disks = []
         for drive in self._facts.hardware(sid).drives:
             is_missing = any(self._is_missing(sid, drive, node) for node in nodes)
             if is_missing and not drive.medium:
@@ -53,7 +56,8 @@ class DriveRepairs:
             yield self._of_disks(sid, disks, nodes)
 
     def _is_missing(self, sid: str, drive: Drive, node: str) -> bool:
-        cluster, with_that_drive = self._cluster, replace(self._facts.hardware(sid), drives=(drive,))
+        cluster = self._cluster
+        with_that_drive = replace(self._facts.hardware(sid), drives=(drive,))
         replicas = partial(cluster.state.replicas, sid)
         return any(missing_disks(with_that_drive, cluster.running[sid], node, cluster.storages, replicas))
 
@@ -79,10 +83,12 @@ class DriveRepairs:
 
     def _shared_storage(self, sid: str, size: int) -> str | None:
         """Take that space from the storage with most HA guests among those that suit, and return its name."""
-        cluster, content = self._cluster, "images" if GuestId.of(sid).is_vm else "rootdir"
+        cluster = self._cluster
+        content = "images" if GuestId.of(sid).is_vm else "rootdir"
         states = cluster.site.storages.found(cluster.running[sid], cluster.site.clock.deadline(PATIENT))
         for name in sorted(states.keys() & cluster.storages.keys(), key=lambda name: (-self._users[name], name)):
-            storage, state = cluster.storages[name], states[name]
+            storage = cluster.storages[name]
+            state = states[name]
             is_everywhere = storage.shared and all(map(storage.on, cluster.online))
             has_room = state.active and state.used + self._given[name] + size < NEARFULL * state.total
             if is_everywhere and has_room and storage.allocates and content in storage.content:
@@ -99,7 +105,8 @@ class DriveRepairs:
 
     def _move(self, sid: str, cause: str, disks: Sequence[Drive], target: str) -> Repair:
         """Without ``--delete``, the old volume would stay with the guest, and keep it from migrating."""
-        guest, on_its_node = GuestId.of(sid), partial(command, on=self._cluster.running[sid])
+        guest = GuestId.of(sid)
+        on_its_node = partial(command, on=self._cluster.running[sid])
         volumes = {disk.volume for disk in disks}
         held = [volume for volume in self._facts.volumes(sid) if volume.id in volumes and not volume.pending]
         if snapshots := sorted({volume.section for volume in held if volume.section}):
@@ -110,7 +117,8 @@ class DriveRepairs:
         why_stop = self._why_stop(sid, disks, target)
         if why_stop is None:
             return Repair(cause, f"Move it to {target}. The VM keeps running.", moves)
-        stop, start = on_its_node(tool, "shutdown", guest.number), on_its_node(tool, "start", guest.number)
+        stop = on_its_node(tool, "shutdown", guest.number)
+        start = on_its_node(tool, "start", guest.number)
         if sid in self._cluster.manager.services:  # HA only files the request
             wait = ("qm", "wait", guest.number) if guest.is_vm else ("lxc-wait", "-n", guest.number, "-s", "STOPPED")
             stop = f"{command('ha-manager', 'set', sid, '--state', 'stopped')} && {on_its_node(*wait)}"
@@ -134,7 +142,8 @@ class DriveRepairs:
 
     def _is_held_by_io_uring(self, sid: str, disk: Drive, target: str) -> bool:
         """Return whether Proxmox VE refuses the move online (qemu-server 9.2.26, clone_disk_check_io_uring)."""
-        config, storages = self._facts.hardware(sid).config, self._cluster.storages
+        config = self._facts.hardware(sid).config
+        storages = self._cluster.storages
         cache = option(config, disk.key, "cache")
         is_direct = cache in ("none", "directsync") if cache else storages[disk.storage].type != "btrfs"
         if disk.key == "efidisk0" or _takes_io_uring(storages[target], is_direct=is_direct):
@@ -146,7 +155,8 @@ class DriveRepairs:
 
     def _replication(self, sid: str, cause: str, nodes: Collection[str]) -> Repair:
         """A job's id is its guest's number and one of its own. A guest can have only one job for each target."""
-        guest, on_its_node = GuestId.of(sid), partial(command, on=self._cluster.running[sid])
+        guest = GuestId.of(sid)
+        on_its_node = partial(command, on=self._cluster.running[sid])
         jobs = {job.target: job for job in self._cluster.site.replication.jobs().values() if job.vmid == guest.vmid}
         taken = {job.id for job in jobs.values()}
         free_ids = (name for number in count() if (name := f"{guest.number}-{number}") not in taken)

@@ -42,7 +42,8 @@ class Arrivals:
 
     def blocked(self, freed: Freed) -> Collection[str]:
         """What is freed on the emptied node needn't leave it. We assume that it comes from the smallest guests."""
-        sizes, spared = {}, freed.get(self.subject, 0)
+        sizes = {}
+        spared = freed.get(self.subject, 0)
         for sid in sorted(self.sizes, key=self.sizes.__getitem__):
             if spared < self.sizes[sid]:
                 sizes[sid] = self.sizes[sid] - spared
@@ -72,7 +73,8 @@ def memory_to_free(demands: Sequence[Failover | Arrivals], memory: Mapping[str, 
     unmet = [demand for demand in demands if demand.blocked(nothing)]
 
     def blocked(to_free: Mapping[str, int]) -> list[str]:
-        freed, subjects = {node: size * GIB for node, size in to_free.items()}, list[str]()
+        freed = {node: size * GIB for node, size in to_free.items()}
+        subjects = list[str]()
         for demand in unmet:
             subjects += demand.blocked(freed)
         return list(dict.fromkeys(subjects))

@@ -104,7 +104,8 @@ class Obstacles:
 
     @cached_property
     def _space_for_copies(self) -> dict[str, int]:
-        site, space = self.site, {}
+        site = self.site
+        space = {}
         restore = site.backups.block.restore if site.backups else None
         for node in site.nodes.names:
             state = restore and site.storages.found(node, site.clock.deadline(PATIENT)).get(restore.storage)
@@ -138,7 +139,8 @@ class Obstacles:
     @cached_property
     def _failovers(self) -> dict[str, list[GuestOutcome]]:
         """Node → its guests for which HA finds another node, once none of them is frozen or in error."""
-        cluster, failovers = self._cluster, {}
+        cluster = self._cluster
+        failovers = {}
         services = dict(cluster.ha.services)
         for sid, service in services.items():
             if service.state in ("freeze", "error"):
@@ -165,22 +167,26 @@ class Obstacles:
 
     @cached_property
     def _of_drives(self) -> dict[str, list[Repair]]:
-        cluster, facts = self._cluster, self._evacuations.facts
+        cluster = self._cluster
+        facts = self._evacuations.facts
         nodes_by_guest: dict[str, Collection[str]] = {}
         for sid in self._immovable:
-            hardware, home = facts.hardware(sid), cluster.running[sid]
+            hardware = facts.hardware(sid)
+            home = cluster.running[sid]
             if not (hardware.mapped or any(ties(hardware, home))):  # otherwise it can't leave anyway
                 nodes_by_guest[sid] = set(cluster.ha.candidates.get(sid, cluster.online)) - {home}
         for outcomes in self._failovers.values():
             nodes_by_guest |= {guest.sid: guest.options for guest in outcomes if guest.fate == "cannot-start"}
-        drives, repairs = DriveRepairs(cluster, facts), {}
+        drives = DriveRepairs(cluster, facts)
+        repairs = {}
         for sid, nodes in nodes_by_guest.items():
             repairs[sid] = [self._for_guest(sid, repair, _OF_A_DRIVE) for repair in drives.of(sid, nodes)]
         return repairs
 
     def _of_memory(self) -> Iterator[Repair]:
         """Yield the answer for memory. It counts the guests that can move only after their repair."""
-        cluster, demands = self._cluster, list[Failover | Arrivals]()
+        cluster = self._cluster
+        demands = list[Failover | Arrivals]()
         if not cluster.memory or cluster.memory.keys() != set(cluster.online):
             return
         for node, outcomes in self._failovers.items():
@@ -204,7 +210,8 @@ class Obstacles:
 
     def _leaving(self, node: str) -> Arrivals | None:
         """Return the guests that would leave the node; None if they fit, and no repair adds one."""
-        facts, evacuation = self._evacuations.facts, self._evacuations.of(node)
+        facts = self._evacuations.facts
+        evacuation = self._evacuations.of(node)
         repaired = [sid for sid in (*evacuation.staying, *evacuation.stuck) if self._of_drives.get(sid)]
         if not (repaired or evacuation.no_room):
             return None

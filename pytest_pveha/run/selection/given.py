@@ -72,7 +72,8 @@ class Request:
     def of(cls, config: pytest.Config, site: str) -> Request:
         """Read the command line. Raises pytest.UsageError if the run to continue isn't one of that site."""
         option = config.option
-        only_plans, earlier_run = bool(option.pveha_plan), config.getoption(rest.OPTION)
+        only_plans = bool(option.pveha_plan)
+        earlier_run = config.getoption(rest.OPTION)
         return cls(
             preset=preset_of(config),
             scope=option.pveha_scope,

@@ -12,7 +12,8 @@ def granted(test: SuiteTest, inventory: InventoryFile, *, on_any_target: bool = 
 
     It returns True for a test that breaks nothing, and for every test if the inventory has no consent.
     """
-    footprint, consent = test.footprint, inventory.model.consent
+    footprint = test.footprint
+    consent = inventory.model.consent
     if consent is None or not footprint.risk:
         return True
     if (footprint.site_reset and not consent.site_reset) or (footprint.combined and not consent.combined):

@@ -263,7 +263,8 @@ def watchdogs_failed(test: SuiteTest, earlier: Sequence[EarlierResult], history:
     for node in sorted(failures.keys() - repaired):
         failed_test, finding = failures[node]
         if _is_watchdog_test(failed_test) or without_target(failed_test) != without_target(test.id):
-            verdict, words = _in_an_earlier_run(finding), f"the watchdog of {node}"
+            verdict = _in_an_earlier_run(finding)
+            words = f"the watchdog of {node}"
             why = UNSAFE_AFTER(node, finding.headline, test=failed_test, verdict=verdict, premise=words)
             findings.append(why.advising(_TRY_AGAIN.format(node=node)))
     return findings

@@ -213,11 +213,13 @@ def _loses_quorum(inventory: InventoryFile, losses: int) -> str | None:
     Each node has one vote. A quorum device has one with ffsplit, and one less than all nodes together with lms
     (corosync-qdevice(8)).
     """
-    nodes, device = len(inventory.model.nodes), inventory.model.quorum_device
+    nodes = len(inventory.model.nodes)
+    device = inventory.model.quorum_device
     votes = nodes
     if device is not None:
         votes += 1 if device.algorithm == "ffsplit" else nodes - 1
-    left, quorum = votes - losses, votes // 2 + 1
+    left = votes - losses
+    quorum = votes // 2 + 1
     if left >= quorum:
         return None
     lost = "one node" if losses == 1 else f"{losses} nodes"

@@ -40,7 +40,8 @@ def in_order(tests: Iterable[SuiteTest], accepted: Mapping[str, str]) -> list[Su
         risks[event] = max(test.footprint.risk, risks.get(event, Risk.NOTHING))
 
     def turn(test: SuiteTest) -> _Turn:
-        event, footprint = event_of(test), test.footprint
+        event = event_of(test)
+        footprint = test.footprint
         return _Turn(
             risk=risks[event],
             storage_loss=footprint.storage_loss,

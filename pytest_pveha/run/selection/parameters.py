@@ -103,8 +103,10 @@ def guests_in_turn(function: pytest.Function, given: Given, suits: Suits, system
     A test gets one VM and one container of each tier, and the guests that the command line names. A restore test
     has rules of its own.
     """
-    guests, history = given.inventory.model.ha_guests, given.turns
-    test, typed = without_target(function.nodeid), _typed(function, given)
+    guests = given.inventory.model.ha_guests
+    history = given.turns
+    test = without_target(function.nodeid)
+    typed = _typed(function, given)
 
     def is_allowed(sid: str) -> bool:
         if given.request.asks_for_consent:  # the new consent will name every guest that isn't protected
@@ -127,7 +129,8 @@ def to_restore(
     Args:
         typed: the command line's words, which may name further guests.
     """
-    how_many, has_typed = given.request.preset.restores, bool(typed.strip())
+    how_many = given.request.preset.restores
+    has_typed = bool(typed.strip())
     restarting = given.may_restart if how_many is Restores.EVERY_GUEST and not has_typed else frozenset()
     # a restart times their boots, so these need no restore, unless the record lacks it, as after a rejection
     needless = {sid for sid in restarting if not is_due(sid, test, history.agenda)}

@@ -17,7 +17,8 @@ def purpose_of(asked: Sequence[SuiteTest], others: Iterable[SuiteTest], given: G
     Args:
         others: all tests of the suites, whatever the command line selects.
     """
-    request, inventory = given.request, given.inventory
+    request = given.request
+    inventory = given.inventory
     if inventory.updating:
         return UPDATE_AND_ACCEPTANCE if inventory.renewing else UPDATE
     if request.campaign is not None:  # it may draw a test again and again

@@ -37,7 +37,8 @@ def left_by(run: Path, site: str) -> set[str]:
     """
     try:
         verdict = json.loads((run / "verdict.json").read_bytes())
-        tests, other = left(verdict), verdict["site"]
+        tests = left(verdict)
+        other = verdict["site"]
     except OSError, ValueError, LookupError, TypeError:
         raise pytest.UsageError(
             f"{OPTION} {run}: that folder has no readable verdict.json; name a run's folder, such as reports/latest"

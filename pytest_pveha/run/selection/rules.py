@@ -91,7 +91,8 @@ def _unprovable(tests: Sequence[SuiteTest], given: Given) -> Reasons:
 
 def _site_resets(tests: Sequence[SuiteTest], given: Given) -> Reasons:
     """Return the tests that may reset the whole site, unless somebody asked for them. The run is whole without them."""
-    request, consent = given.request, given.inventory.model.consent
+    request = given.request
+    consent = given.inventory.model.consent
     breaking = [test for test in tests if test.declared is not None]
     resetting = [test for test in breaking if test.footprint.site_reset]
     # a new consent doesn't inherit that from an old one
@@ -166,7 +167,8 @@ def watchdog_tests_for(selected: Sequence[SuiteTest], others: Sequence[SuiteTest
 
 def _tries_watchdogs(given: Given) -> bool:
     """Return whether to add watchdog tests: production relies on an untried one, and the consent allows it."""
-    request, inventory = given.request, given.inventory
+    request = given.request
+    inventory = given.inventory
     chooses_its_tests = request.campaign is not None or request.preset.name or request.excludes_by_name
     # an emptied node has no production that relies on its watchdog
     if chooses_its_tests or request.only_lists or empties_nodes(inventory.production):

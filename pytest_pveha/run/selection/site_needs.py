@@ -93,19 +93,22 @@ def no_block(name: str) -> str:
 
 @word("nodes", is_number=True)
 def _nodes(inventory: InventoryFile, test: MarkedTest) -> str | None:
-    wanted, present = test.needs["nodes"], len(inventory.model.nodes)
+    wanted = test.needs["nodes"]
+    present = len(inventory.model.nodes)
     return f"it needs {wanted} nodes, the inventory has {present}" if present < wanted else None
 
 
 @word("guests", is_number=True)
 def _guests(inventory: InventoryFile, test: MarkedTest) -> str | None:
-    wanted, present = test.needs["guests"], len(inventory.tested)
+    wanted = test.needs["guests"]
+    present = len(inventory.tested)
     return f"it needs {wanted} HA guests, the inventory has {present}" if present < wanted else None
 
 
 @word("links", is_number=True)
 def _links(inventory: InventoryFile, test: MarkedTest) -> str | None:
-    wanted, present = test.needs["links"], len(corosync_links(inventory))
+    wanted = test.needs["links"]
+    present = len(corosync_links(inventory))
     return f"it needs {wanted} corosync links, the inventory names {present}" if present < wanted else None
 
 
@@ -185,7 +188,8 @@ def _even(inventory: InventoryFile, test: MarkedTest) -> str | None:
 
 @word("rooms", is_number=True)
 def _rooms(inventory: InventoryFile, test: MarkedTest) -> str | None:
-    wanted, present = test.needs["rooms"], room_count(inventory)
+    wanted = test.needs["rooms"]
+    present = room_count(inventory)
     if present == wanted:
         return None
     have = f"the inventory has them in {present}" if present else "in the inventory each has its own, or none"

@@ -34,7 +34,8 @@ def unsearched_files(config: pytest.Config, inventory: Path) -> list[Path]:
     """Return the test files here and beside the inventory that no test path has; none if the user has typed paths."""
     if config.args_source is config.ArgsSource.ARGS:
         return []
-    here, paths = config.invocation_params.dir, {path.resolve() for path in _test_paths(config)}
+    here = config.invocation_params.dir
+    paths = {path.resolve() for path in _test_paths(config)}
     has_default_paths = str(SUITES) in config.args
     files = [
         *files_with_tests(here, below_tests=has_default_paths),

@@ -228,7 +228,8 @@ class SuiteTest:
     @property
     def has_no_limit(self) -> bool:
         """Whether the site's own code injects the faults, and doesn't say how many. A plan can't limit their cost."""
-        footprint, event = self.footprint, self._kind_of_event
+        footprint = self.footprint
+        event = self._kind_of_event
         if footprint.in_a_row or "faults" not in self.fixtures or not (footprint.on_nodes or footprint.on_guests):
             return False
         return not is_built_in(Path(inspect.getfile(event.steps)) if event else self.item.path)

@@ -167,7 +167,8 @@ def only_ring_switch(inventory: InventoryFile) -> str | None:
 
 def left_out(inventory: InventoryFile, scope: str) -> list[str]:
     """Return the targets that this scope leaves out, such as ``node pve2``."""
-    every, taken = targets(inventory, "all", ROLES), targets(inventory, scope, ROLES)
+    every = targets(inventory, "all", ROLES)
+    taken = targets(inventory, scope, ROLES)
     missing = []
     for fixture in ("victim", "minority", "node", "guest"):
         missing += [f"{fixture} {target}" for target in every[fixture] if target not in taken[fixture]]

@@ -54,7 +54,8 @@ def certain_failure(words: Sequence[str]) -> str:
 def _ssh_login(words: Sequence[str]) -> list[str]:
     """Return ssh's options and destination, without the remote command. Options may also follow the destination."""
     login: list[str] = []
-    has_destination, rest = False, iter(words)
+    has_destination = False
+    rest = iter(words)
     for word in rest:
         if has_destination and (word == "--" or not word.startswith("-")):
             break

@@ -29,7 +29,9 @@ def read(site: Site) -> dict[str, NodeSoftware]:
 
     def ask(name: str) -> NodeSoftware:
         node = site.nodes[name]
-        packages, pending = {}, None  # until they are read
+        # until they are read
+        packages = {}
+        pending = None
         with suppress(SiteError):
             packages = dict(routes.software(site, name))
             pending = software.pending_packages(node)

@@ -46,7 +46,8 @@ def explain(observer: Observer, node: str, found: configuration.Configured) -> N
 
 def _is_new_network(change: Change) -> bool:
     """Return whether the change is a new interfaces file that keeps all bridges and addresses of the old one."""
-    before, after = change.before, change.after
+    before = change.before
+    after = change.after
     if change.item != NETWORK or not isinstance(before, Digest) or not isinstance(after, Digest):
         return False
     return _bridges_and_addresses(before) <= _bridges_and_addresses(after)
@@ -54,7 +55,8 @@ def _is_new_network(change: Change) -> bool:
 
 def _bridges_and_addresses(interfaces: Digest) -> set[str]:
     """Return the bridges and addresses in an interfaces file, without prefix lengths, which Proxmox may rewrite."""
-    items, interface = set(), ""
+    items = set()
+    interface = ""
     for line in interfaces.lines:
         words = line.split()
         if len(words) < 2:

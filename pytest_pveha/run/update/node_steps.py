@@ -57,7 +57,9 @@ class NodeSteps:
     """Updates and reboots one node."""
 
     def __init__(self, rollout: Rollout, scenario: Scenario, node: Node) -> None:
-        self._rollout, self._scenario, self._node = rollout, scenario, node
+        self._rollout = rollout
+        self._scenario = scenario
+        self._node = node
         self._faults = Faults(scenario)
         folder = state_home(os.environ) / "updates" / f"{rollout.run.id}-{node.name}"
         self._fault = NodeUpdated(node.name, node.boot_id(), str(folder))
@@ -98,7 +100,9 @@ class NodeSteps:
 
     def _run_command(self) -> None:
         """Run the user's command as a fault, wait for its end and for any reboot by it, and expect its success."""
-        name, fault, clock = self._node.name, self._fault, self._scenario.site.clock
+        name = self._node.name
+        fault = self._fault
+        clock = self._scenario.site.clock
         ended = Condition(
             f"the update of {name} has ended", fault.ended, closely=True, limit=STALLED, progress=fault.healing_marks
         )
@@ -125,7 +129,8 @@ class NodeSteps:
 
         Afterwards the node is therefore put back into maintenance. If the command never began, the record is reset.
         """
-        name, rollout = self._node.name, self._rollout
+        name = self._node.name
+        rollout = self._rollout
         rollout.command_begins(name)
         try:
             yield
@@ -152,7 +157,8 @@ class NodeSteps:
 
     def _reboot(self) -> None:
         """Reboot the node, unless the command has done that and the node runs the kernel of its next boot."""
-        name, boot_id = self._node.name, self._node.boot_id()
+        name = self._node.name
+        boot_id = self._node.boot_id()
         if boot_id != self._fault.boot_id and not self._rollout.waiting_kernel(name):
             return
         self._rollout.run.guard.endangered += self._against_next_boot()

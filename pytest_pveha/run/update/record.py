@@ -136,7 +136,8 @@ def _left_in_force(folder: Path, lines: list[Line]) -> TakenOver | None:
     in_force = left_in(line for line in lines if line.seq not in accepted)
     node = next((change.node for change in in_force if isinstance(change, Unproven)), "")
     if not node:
-        node, in_force = _emptied_node(lines), left_in(lines)
+        node = _emptied_node(lines)
+        in_force = left_in(lines)
     if not node or (found := site_as_found(lines)) is None:
         return None
     changes = tuple(change for change in in_force if isinstance(change, Moved | Held | Unproven | Maintained))

@@ -27,7 +27,8 @@ class Rollout:
     """Each change of its ``record`` goes into the run's journal."""
 
     def __init__(self, run: Run, earlier: UpdateRecord) -> None:
-        self.run, self.record = run, earlier
+        self.run = run
+        self.record = earlier
         self._earlier = earlier
         self._installed: dict[str, Mapping[str, str]] = {}
         """Each node's packages before the command."""
@@ -45,7 +46,8 @@ class Rollout:
 
     def begin(self, current: Collection[str] = ()) -> None:
         """Make this run the one that ``--continue`` finds. ``current`` are the nodes that need no update."""
-        run, record = self.run, self.record
+        run = self.run
+        record = self.record
         nodes = run.site.nodes.names
         goal = [node for node in nodes if node not in run.declared.never_touch]
         rows = {node: record.nodes.get(node) or NodeUpdate(node, WAITING) for node in nodes}
@@ -61,7 +63,8 @@ class Rollout:
         Raises:
             PreflightRefused: the trials wouldn't show whether production can return to one of these nodes.
         """
-        run, baseline = self.run, self.record.baseline
+        run = self.run
+        baseline = self.record.baseline
         today = [result for _, result in of_kind(run.journal.lines, Trial)]
         trials = proof.merged(baseline.trials, today, self.record.in_state(WAITING, CURRENT))
         if not self._earlier.awaits_repair:  # a run that may repair a node is never refused here
@@ -88,7 +91,8 @@ class Rollout:
 
     def command_begins(self, node: str) -> None:
         """Record the node's packages and state, mark it unproven, and keep production off it. Raises SiteError."""
-        run, row = self.run, self.record.nodes[node]
+        run = self.run
+        row = self.record.nodes[node]
         before_earlier_runs = row.before or {}  # if a run has begun this node's update, its older versions count
         self._installed[node] = installed = {**software.every_version(run.site.nodes[node]), **before_earlier_runs}
         if row.state in (WAITING, CURRENT):
@@ -113,7 +117,8 @@ class Rollout:
     def note_versions(self, node: str) -> None:
         """Record the old and new versions of the main packages and of all changed ones. A failed read is tolerated."""
         with self.run.observer.tolerating(f"the versions of {node} remain unknown", SiteError):
-            old, new = self._installed[node], software.every_version(self.run.site.nodes[node])
+            old = self._installed[node]
+            new = software.every_version(self.run.site.nodes[node])
             parts = [part for part in old.keys() | new.keys() if old.get(part) != new.get(part) or part in MAIN_PARTS]
             before, after = ({part: known.get(part, "") for part in sorted(parts)} for known in (old, new))
             self._set(replace(self.record.nodes[node], before=before, after=after))
@@ -136,7 +141,8 @@ class Rollout:
         """Return what an earlier run's command has cost the node, in words. Raises SiteError."""
         if self._earlier.state(node) in (WAITING, CURRENT) or node not in self.record.before:
             return []
-        run, record = self.run, self.record
+        run = self.run
+        record = self.record
         return node_facts.losses(run.observer, record.before[node], record.baseline.failing, run.declared.levels)
 
     def prove(self, node: str) -> None:
@@ -145,9 +151,12 @@ class Rollout:
         Raises:
             PreflightRefused: harm was seen, or a trial that passed before the update no longer does.
         """
-        stage, baseline = self.run.stage, self.record.baseline.trials
-        required, results = still_required(self.run.site, baseline), stage.run_trials(node)
-        shown, untried = proof.passed(results, node), proof.untried(baseline, results, node)
+        stage = self.run.stage
+        baseline = self.record.baseline.trials
+        required = still_required(self.run.site, baseline)
+        results = stage.run_trials(node)
+        shown = proof.passed(results, node)
+        untried = proof.untried(baseline, results, node)
         self._set(replace(self.record.nodes[node], proof=shown, untried=untried))
         if why := stage.harm or proof.unshown(node, baseline, required, results):
             raise refusal(RUN_ENDED, why)

@@ -86,7 +86,8 @@ def decide(
     unfinished = [node for node in allowed if request.earlier.state(node) not in FINISHED]
     granted_nodes = [node for node in allowed if new_consent or grants(inventory, target=node)]
     asked = _asked_nodes(request, unfinished, granted_nodes)
-    due, current = [], []
+    due = []
+    current = []
     for node in asked:
         if request.if_due and not _needs_turn(node, present, request):
             current.append(node)
@@ -127,7 +128,8 @@ def _turn(
     node: str, known: DecisionFacts, present: Mapping[str, NodeSoftware], request: UpdateRequest, *, is_to_be_cut: bool
 ) -> _Turn:
     """Return the node's sort key. The shorter its guests' RTOs, the later its turn."""
-    model, earlier = known.inventory.model, request.earlier
+    model = known.inventory.model
+    earlier = request.earlier
     production = _production_on(node, known)
     rtos = [model.objectives.tiers[guest.tier].rto for guest in model.guests if guest.tier and guest.id in production]
     return _Turn(

@@ -67,7 +67,10 @@ class _Group:
     """The copies that run on one node at the same time."""
 
     def __init__(self, run: Scenario, terms: GroupTerms, speed: RestoreSpeed) -> None:
-        self._run, self._observer, self._terms, self._speed = run, run.observer, terms, speed
+        self._run = run
+        self._observer = run.observer
+        self._terms = terms
+        self._speed = speed
         self._members: dict[str, Member] = {}
         self._needs = Needs(run.observer, self._members, terms.may_join, self._join)
         self._removals = ExitStack()
@@ -129,7 +132,8 @@ class _Group:
 
     def _restore_if_it_fits(self, member: Member, node: str, *, is_shared: bool) -> Steps[None]:
         """Restore the guest as a member. If it doesn't fit beside the others, it stays for a later group."""
-        others, site = list(self._copies()), self._observer.site
+        others = list(self._copies())
+        site = self._observer.site
         self._members[member.sid] = member
         if self._speed.shook_ring is not None:
             raise self._speed.shook_ring

@@ -69,7 +69,8 @@ class Member(OneCopy):
 
     def __init__(self, run: Scenario, guest: Guest, hold: float, *, is_needed: bool = False) -> None:
         super().__init__(run, guest, self.require_room)
-        self.is_needed, self._hold = is_needed, hold
+        self.is_needed = is_needed
+        self._hold = hold
         self.error: BaseException | None = None
         """What has ended it early."""
         self.watch: BootWatch | None = None
@@ -159,7 +160,8 @@ class Member(OneCopy):
 
     def compare_after_its_hold(self) -> Steps[None]:
         """Compare the copy's services again after its hold, because one may fail only when its connection times out."""
-        watch, held = self.watch, (self._clock.now().mono - self.started_at) / SECOND
+        watch = self.watch
+        held = (self._clock.now().mono - self.started_at) / SECOND
         assert watch is not None
         hold = self._clock.deadline(max(0.0, self._hold - held))
 
@@ -234,7 +236,8 @@ class Member(OneCopy):
 
         Its last start had all that it needs, but not the load of the whole group. So that delay is added.
         """
-        first, last = self._starts[0], self._starts[-1]
+        first = self._starts[0]
+        last = self._starts[-1]
         own_boot = end - last.began + first.slower_than(last)
         if self.has_unknown_ports:  # it may have needed nobody, and then its first boot counts
             own_boot = max(own_boot, self._first_ports_at - first.began)
@@ -255,7 +258,8 @@ class Member(OneCopy):
 
     def _lack_of_memory(self) -> PreflightRefused | None:
         """Return the refusal to raise if the copy doesn't boot; None if it has all its memory."""
-        copy, whole = self.copy, configured_memory(self.copy.saved)
+        copy = self.copy
+        whole = configured_memory(self.copy.saved)
         if not copy.less_memory:
             return None
         figures = f"the copy didn't come up with {gib(copy.less_memory)}, and its original has {gib(whole)}"

@@ -62,8 +62,11 @@ class Needs:
         may_join: Callable[[str], bool],
         join: Callable[[Collection[str]], None],
     ) -> None:
-        self._observer, self._clock = observer, observer.site.clock
-        self._members, self._may_join, self._join = members, may_join, join
+        self._observer = observer
+        self._clock = observer.site.clock
+        self._members = members
+        self._may_join = may_join
+        self._join = join
         self._stories: dict[str, _Story] = {}
         self._owners: AddressOwners | None = None
 
@@ -121,7 +124,8 @@ class Needs:
     def result(self, member: Member, copies: int) -> GroupBoot:
         """Return what the copy has shown, among so many that were started at once."""
         story = self._story(member)
-        needs, unmet = set(story.peers.values()), self._asked_in_vain(member)
+        needs = set(story.peers.values())
+        unmet = self._asked_in_vain(member)
         if not (needs or unmet or member.lacks_a_service):
             return GroupBoot(copies, also_asked=sorted(story.also_asked))
         also_asked: set[str] = set()
@@ -172,11 +176,14 @@ class Needs:
         return bool(restarting)
 
     def _connect(self, member: Member, wishes: Mapping[str, str]) -> None:
-        story, site, now = self._story(member), self._observer.site, self._clock.now().mono
+        story = self._story(member)
+        site = self._observer.site
+        now = self._clock.now().mono
         story.peers |= wishes
         story.ports |= member.ports
         story.holds.append((now - max(story.connected_at, member.started_at)) / SECOND)
-        story.connected_at, story.was_restarted_since = now, False
+        story.connected_at = now
+        story.was_restarted_since = False
         networks = {address: self._members[sid].copy.network for address, sid in story.peers.items()}
         peers = {address: network for address, network in networks.items() if network is not None}
         assert member.copy.network is not None

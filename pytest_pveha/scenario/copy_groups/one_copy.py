@@ -35,8 +35,12 @@ class OneCopy:
     """The copy of one guest. ``guard`` raises an error if the copy mustn't go on, and is called during each wait."""
 
     def __init__(self, run: Scenario, guest: Guest, guard: Callable[[], None]) -> None:
-        self._run, self._observer, self._clock = run, run.observer, run.site.clock
-        self.guest, self.sid, self._guard = guest, guest.sid, guard
+        self._run = run
+        self._observer = run.observer
+        self._clock = run.site.clock
+        self.guest = guest
+        self.sid = guest.sid
+        self._guard = guard
         self.removal = ExitStack()
         self.is_there = False
         self._copy: RestoredCopy | None = None
@@ -88,7 +92,8 @@ class OneCopy:
 
         The restore gets no rate limit of ours, because its time must be that of a real one.
         """
-        began, due = self._clock.now().mono, self._clock.deadline(_READS_RING)
+        began = self._clock.now().mono
+        due = self._clock.deadline(_READS_RING)
 
         def ask(observer: Observer) -> Answer:
             nonlocal due

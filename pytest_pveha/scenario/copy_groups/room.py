@@ -29,7 +29,8 @@ class Room:
     """What one node has left for copies. Its own figures lag, because a copy fills its memory and its disks later."""
 
     def __init__(self, site: Site, node: str, storage: str) -> None:
-        self._site, self.node = site, node
+        self._site = site
+        self.node = node
         self._reserved: dict[str, Choice] = {}
         self._memory = self._space = 0.0
         with suppress(SiteError):  # then no further copy fits
@@ -109,7 +110,9 @@ def node_for(observer: Observer, guests: Sequence[Guest], on_recovery_node: Coll
 
 class _Places:
     def __init__(self, observer: Observer, on_recovery_node: Collection[str]) -> None:
-        self._observer, self._site, self._on_recovery_node = observer, observer.site, on_recovery_node
+        self._observer = observer
+        self._site = observer.site
+        self._on_recovery_node = on_recovery_node
         self.state = ClusterState.of_pass(observer.site)
 
     def of(self, sid: str) -> set[str]:
@@ -126,7 +129,8 @@ class _Places:
         backups = self._site.backups
         assert backups is not None
         assert backups.block.restore is not None
-        storage, space = backups.block.restore.storage, {}
+        storage = backups.block.restore.storage
+        space = {}
         is_local = storage in self.state.storages and not self.state.storages[storage].shared
         for node in set(self.state.online).intersection(self._site.nodes.names):
             with suppress(SiteError):  # the node lacks one of the storages

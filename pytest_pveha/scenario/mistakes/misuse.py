@@ -48,7 +48,8 @@ def key_taken_for_value(node: ast.AST, code: CertainCode) -> str | None:
     )
     if not isinstance(loop, ast.For | ast.comprehension) or not code.returns_dict(loop.iter):
         return None
-    key, call = ast.unparse(loop.target), ast.unparse(loop.iter)
+    key = ast.unparse(loop.target)
+    call = ast.unparse(loop.iter)
     for part in ast.walk(node):
         if isinstance(part, ast.Attribute) and ast.unparse(part.value) == key and not hasattr(str, part.attr):
             return f"`{call}` is a dict, so `{key}` is only a name or id. Write `for {key} in {call}.values()`"

@@ -132,7 +132,8 @@ class _FaultBlock:
             yield Remark(self._after[0], "the fault is over here, perhaps before the fence. Move this into its block")
 
     def _of_expectation(self, statement: ast.stmt) -> Iterator[Remark]:
-        awaited, node = self._awaited(statement), self._target
+        awaited = self._awaited(statement)
+        node = self._target
         if awaited == f"ha.online({node})" and self._verb in (*_POWERED_OFF, "isolation", "maintenance"):
             text = f"{node} returns only at the end of the `with` block. Expect `{awaited}` after that"
             yield Remark(statement, text)
@@ -148,7 +149,8 @@ class _FaultBlock:
         for call in ast.walk(statement):
             if not isinstance(call, ast.Call):
                 continue
-            name, text = ast.unparse(call.func), ast.unparse(call)
+            name = ast.unparse(call.func)
+            text = ast.unparse(call)
             owner, _, method = name.rpartition(".")
             if name in ("time.sleep", "sleep"):
                 yield Remark(

@@ -176,7 +176,8 @@ class _Proofreader:
 
     def _of_attribute(self, node: ast.Attribute) -> Iterator[str]:
         """Yield the mistake if a module or object of ours lacks the attribute, or a function was left uncalled."""
-        owner, name = self._code.meaning(node.value), node.attr
+        owner = self._code.meaning(node.value)
+        name = node.attr
         if self._code.may_be_set(name):
             return
         if isinstance(owner, ModuleType) and not hasattr(owner, name):
@@ -195,7 +196,9 @@ class _Proofreader:
 
     def _of_key(self, node: ast.Subscript) -> Iterator[str]:
         """Yield the mistake if ``guests[…]`` or ``nodes[…]`` names none of the inventory."""
-        handles, key, inventory = self._code.meaning(node.value), self._code.literal(node.slice), self._inventory
+        handles = self._code.meaning(node.value)
+        key = self._code.literal(node.slice)
+        inventory = self._inventory
         if not isinstance(handles, Instance) or not isinstance(key, str | int):
             return
         if issubclass(handles.cls, Nodes) and key not in inventory.model.nodes:
@@ -211,7 +214,8 @@ class _Proofreader:
 
     def _of_call(self, call: ast.Call) -> Iterator[str]:
         """Yield the mistakes of a call: it calls no function, or passes wrong arguments to one of ours."""
-        called, name = self._code.meaning(call.func), ast.unparse(call.func)
+        called = self._code.meaning(call.func)
+        name = ast.unparse(call.func)
         if isinstance(called, Instance) and "__call__" not in dir(called.cls):
             yield f"`{name}` is no function, so it takes no parentheses"
         keywords = {keyword.arg: keyword.value for keyword in call.keywords if keyword.arg}
@@ -272,7 +276,8 @@ class _Proofreader:
         if isinstance(node, ast.List | ast.Tuple | ast.Set):
             for member in node.elts:
                 self._check_handles(member, wanted)
-        handles, key = self._code.meaning(node), self._code.literal(node)
+        handles = self._code.meaning(node)
+        key = self._code.literal(node)
         if isinstance(key, float):
             raise UsageError(f"{key} names no {' or '.join(wanted.kinds)}")
         if isinstance(handles, Instance):

@@ -35,7 +35,8 @@ def plant(names: Iterable[str], site: Site) -> list[Defect]:
     Raises:
         DefectError: a name is unknown, a file cannot be used, or a defect fails.
     """
-    chosen, points = _chosen(names), site.world.points
+    chosen = _chosen(names)
+    points = site.world.points
     for planted in chosen:
         points.defect = planted.name
         try:

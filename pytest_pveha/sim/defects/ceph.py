@@ -89,7 +89,8 @@ def ceph_degraded(site: Site) -> None:
         unit = ceph.node(osd).units[osd.unit]
         osd.flags.add("noout")
         ceph.failed.add(osd.number)
-        unit.active, unit.failed = False, True
+        unit.active = False
+        unit.failed = True
         ceph.osd_map.down([osd])
         ceph.groups.peer_at_once()
         ceph.digest.begin()

@@ -14,7 +14,8 @@ if TYPE_CHECKING:
 
 
 def _silence(site: Site, guest: Guest, seconds: float) -> None:
-    process, acts = next(iter(guest.processes.values())), site.world.guest_acts
+    process = next(iter(guest.processes.values()))
+    acts = site.world.guest_acts
     acts.fall_silent(guest, process)
     site.after(seconds, partial(acts.answer, guest, process))
 

@@ -411,7 +411,8 @@ def winner_of_a_split_is_silent(site: Site) -> None:
     ],
 )
 def corosync_restarted_without_device(site: Site) -> None:
-    node, states = site.last_node, []
+    node = site.last_node
+    states = []
 
     def look() -> None:
         states.append(site.world.corosync.device.state(node))

@@ -140,7 +140,8 @@ def dies_after_its_start_at_boot(site: Site) -> None:
 )
 def recovered_guest_pauses(site: Site) -> None:
     def pause(guest: Guest, node: Node, seconds: float) -> None:
-        process, acts = guest.processes[node.name], site.world.guest_acts
+        process = guest.processes[node.name]
+        acts = site.world.guest_acts
         if process.recovered:
             site.after(seconds + 120.0, partial(acts.fall_silent, guest, process))
             site.after(seconds + 160.0, partial(acts.answer, guest, process))
@@ -196,7 +197,8 @@ def recovered_page_fails_again(site: Site) -> None:
 )
 def recovered_guest_flaps(site: Site) -> None:
     def flap(guest: Guest, node: Node, seconds: float) -> None:
-        process, acts = guest.processes[node.name], site.world.guest_acts
+        process = guest.processes[node.name]
+        acts = site.world.guest_acts
         for minute in range(1, 7) if process.recovered else ():
             site.after(seconds + 60.0 * minute, partial(acts.fall_silent, guest, process))
             site.after(seconds + 60.0 * minute + 6, partial(acts.answer, guest, process))
@@ -359,7 +361,8 @@ def stranger_is_restarted_after_a_backup(site: Site) -> None:
 def bystander_is_silent(site: Site) -> None:
     def lost(nodes: list[Node]) -> None:
         if found := _bystander(site, nodes, ha=True):
-            process, acts = found[0].processes[found[1].name], site.world.guest_acts
+            process = found[0].processes[found[1].name]
+            acts = site.world.guest_acts
             site.after(5.0, partial(acts.fall_silent, found[0], process))
             site.after(65.0, partial(acts.answer, found[0], process))
 

@@ -82,7 +82,8 @@ class Site:
 
     def after(self, seconds: float, act: Callable[[], object], on: Node | None = None) -> None:
         """Call a function that much later; with a node, only if it has not died meanwhile."""
-        later, what = self.world.points.guarded(act), "a planted defect acts"
+        later = self.world.points.guarded(act)
+        what = "a planted defect acts"
         if on is None:
             self.world.timeline.after(seconds, later, what)
         else:

@@ -12,7 +12,8 @@ if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
 
 _POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
-_ERROR, _WARNING = 3, 4
+_ERROR = 3
+_WARNING = 4
 
 _READY = "suites/readiness/test_readiness.py::test_site_is_ready"
 
@@ -22,7 +23,8 @@ def _wrote(site: Site, program: str, text: str, priority: int, *hours: float) ->
 
     def remember() -> None:
         journal = site.last_node.journal
-        now, first = site.world.timeline.now, journal[0]
+        now = site.world.timeline.now
+        first = journal[0]
         lines = [
             replace(
                 first, t_ns=now - round(ago * 3600 * SECOND), unit=program, ident=program, pid=611, text=text,

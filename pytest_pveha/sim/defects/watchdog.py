@@ -81,7 +81,9 @@ def watchdog_device_taken(site: Site) -> None:
     def take() -> None:
         node = site.last_node
         multiplexer = node.units["watchdog-mux"]
-        multiplexer.active, multiplexer.failed, multiplexer.pid = False, True, 0
+        multiplexer.active = False
+        multiplexer.failed = True
+        multiplexer.pid = 0
         node.watchdog.close()
         if node.lrm is not None:
             node.lrm.state = "wait_for_agent_lock"

@@ -55,7 +55,8 @@ def content(call: Call, storage: str) -> list[dict[str, Any]]:
     """Return the backups; ``vmid`` and ``content`` filter."""
     if not call.world.pbs.answering:
         raise ApiError(500, f"{storage}: error fetching datastores - 500 Can't connect to the server:8007")
-    vmid, kind = call.number("vmid"), call.params.get("content")
+    vmid = call.number("vmid")
+    kind = call.params.get("content")
     if kind not in (None, "backup"):
         return []
     return [_backup(call.world.pbs, storage, snapshot) for snapshot in call.world.pbs.on(storage, vmid)]

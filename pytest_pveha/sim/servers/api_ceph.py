@@ -208,7 +208,8 @@ def ceph_mons(call: Call, node: str) -> list[dict[str, Any]]:
 def ceph_metadata_servers(call: Call, node: str) -> list[dict[str, Any]]:
     """Return the metadata servers (pve-manager 9.2.11, API2/Ceph/MDS.pm). CephFS itself isn't simulated."""
     _ceph(call)
-    active, standby = {"state": "up:active", "rank": 0, "fs_name": "cephfs"}, {"state": "up:standby", "rank": -1}
+    active = {"state": "up:active", "rank": 0, "fs_name": "cephfs"}
+    standby = {"state": "up:standby", "rank": -1}
     return [
         {"name": f"{host}-{number}", "host": host, "standby_replay": False, **(standby if number else active)}
         for number, host in enumerate(call.world.points.ask("metadata_servers", list[str]()))
@@ -308,7 +309,8 @@ def ceph_database(call: Call, node: str) -> list[dict[str, Any]]:
 def ceph_safety(call: Call, node: str) -> dict[str, Any]:
     """Return whether a daemon may be stopped or destroyed, and Ceph's reason."""
     call.only("service", "id", "action")
-    service, action = call.one_of("service", "osd", "mon", "mds"), call.one_of("action", "stop", "destroy")
+    service = call.one_of("service", "osd", "mon", "mds")
+    action = call.one_of("action", "stop", "destroy")
     name = call.needed("id")
     ceph = _ceph(call)
     if service == "osd":
@@ -323,8 +325,10 @@ def ceph_safety(call: Call, node: str) -> dict[str, Any]:
         return {"safe": int(not count), "status": said}
     if service == "mds" or name not in ceph.mons.all:
         raise ApiError(500, f"mon_cmd failed -  {service}.{name} does not exist")
-    quorum, every = {*ceph.mons.quorum}, len(ceph.mons.all)
-    left, needed = len(quorum - {name}), (every if action == "stop" else every - 1) // 2 + 1
+    quorum = {*ceph.mons.quorum}
+    every = len(ceph.mons.all)
+    left = len(quorum - {name})
+    needed = (every if action == "stop" else every - 1) // 2 + 1
     if left >= needed:
         remain = ",".join(mon for mon in ceph.mons.quorum if mon != name)
         said = f"quorum should be preserved ({remain}) after {'stopping' if action == 'stop' else 'removing'} [{name}]"

@@ -76,7 +76,8 @@ def cluster_resources(call: Call) -> list[dict[str, Any]]:
 
 def _guest_resource(call: Call, guest: Guest) -> dict[str, Any]:
     """Return its row, with its pool only if the token may see that (pve-manager 9.2, API2/Cluster.pm, resources)."""
-    facts, spec = call.facts, guest.spec
+    facts = call.facts
+    spec = guest.spec
     running, uptime = facts.guest_shown(guest)
     kind = "qemu" if guest.kind == "vm" else "lxc"
     entry = {

@@ -125,7 +125,8 @@ def guest_command(call: Call, node: str, kind: str, vmid: str, command: str) -> 
 @route("GET", "/nodes/{node}/qemu/{vmid}/migrate", ("VM.Migrate",), "/vms/{vmid}")
 def vm_preconditions(call: Call, node: str, vmid: str) -> dict[str, Any]:
     """Return what hinders the VM's migration (qemu-server 9.2.6, API2/Qemu.pm), except mappings and HA's rules."""
-    world, guest = call.world, _unlocked(call, "qemu", vmid)
+    world = call.world
+    guest = _unlocked(call, "qemu", vmid)
     storage = world.storages.of(guest)
     others: dict[str, dict[str, list[str]]] = {name: {} for name in world.nodes if name != call.node.name}
     for name in others.keys() - set(storage.nodes or others):
@@ -170,7 +171,8 @@ def _unlocked(call: Call, kind: str, vmid: str) -> Guest:
 @route("POST", "/nodes/{node}/{kind:qemu|lxc}/{vmid}/migrate", ("VM.Migrate",), "/vms/{vmid}")
 def guest_migrate(call: Call, node: str, kind: str, vmid: str) -> str:
     """Move the guest; return the task's UPID. For an HA guest the task only queues the request."""
-    guest, target = guest_at(call, kind, vmid), call.needed("target")
+    guest = guest_at(call, kind, vmid)
+    target = call.needed("target")
     online = call.params.get("online") == "1"
     return asked(lambda: call.world.requests.migrate(guest.vmid, target, call.user, online=online))
 

@@ -24,7 +24,8 @@ _COMMON = ("rule", "type", "resources", "nodes", "strict", "affinity", "disable"
 @route("GET", "/cluster/ha/rules", AUDIT, since=versions.RULES)
 def ha_rules(call: Call) -> list[dict[str, Any]]:
     """Return every rule in order, with its problems; ``type`` and ``resource`` filter."""
-    kind, sid = call.params.get("type"), call.params.get("resource")
+    kind = call.params.get("type")
+    sid = call.params.get("resource")
     wrong = _problems(call, call.facts.view.rules)
     return [
         _rule(call, name, wrong)
@@ -165,7 +166,8 @@ def add_group(call: Call) -> None:
     call.only("group", "type", "nodes", "restricted", "nofailback", "comment")
     _still_groups(call, "create group")
     call.writing()
-    name, groups = call.needed("group"), call.world.pmxcfs.store.groups
+    name = call.needed("group")
+    groups = call.world.pmxcfs.store.groups
     if name in groups:
         raise ApiError(500, f"ha group ID '{name}' already defined")
     call.needed("nodes")

@@ -98,7 +98,8 @@ def statistics(call: Call, node: str) -> list[dict[str, Any]]:
 def node_command(call: Call, node: str) -> None:
     """Reboot the node or power it off in good order, two seconds later."""
     reboot = call.one_of("command", "reboot", "shutdown") == "reboot"
-    world, name = call.world, call.node.name
+    world = call.world
+    name = call.node.name
     world.on(call.node, 2.0, lambda: world.shutdown(name, reboot), f"{name} is told to go down")
 
 
@@ -132,7 +133,8 @@ def _service(facts: NodeFacts, unit: str) -> dict[str, str]:
 @route("GET", "/nodes/{node}/journal", ("Sys.Syslog",), "/nodes/{node}")
 def journal(call: Call, node: str) -> list[str]:
     """Return the node's journal, a cursor before and after; ``since``, ``until`` and ``lastentries`` apply."""
-    since, until = call.number("since"), call.number("until")
+    since = call.number("since")
+    until = call.number("until")
     lines = [
         f"{clock_text(epoch)} {call.node.name} {line.ident}[{line.pid}]: {line.text}"
         for line, epoch in ((line, call.facts.epoch(line)) for line in call.node.journal)

@@ -20,7 +20,8 @@ from pytest_pveha.sim.world.world import World
 PARAMETERS = "Parameter verification failed."
 ROOT = "root@pam"
 """The user of pvesh, who may do everything."""
-AUDIT, CONSOLE = ("Sys.Audit",), ("Sys.Console",)
+AUDIT = ("Sys.Audit",)
+CONSOLE = ("Sys.Console",)
 
 CertificateFiles = Callable[[str], list[dict[str, Any]]]
 """Returns the certificates of the node with that name."""
@@ -97,7 +98,8 @@ class Call:
 
     def shown(self, on: Node | None = None) -> list[Guest]:
         """Return the guests that the token may see: all, or those whose configuration is on that node."""
-        places, permissions = self.facts.view.config_nodes, self.world.access.permissions
+        places = self.facts.view.config_nodes
+        permissions = self.world.access.permissions
         guests = []
         for vmid, guest in self.world.guests.items():
             is_there = vmid in places and (on is None or places[vmid] == on.name)

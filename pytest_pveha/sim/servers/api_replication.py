@@ -29,7 +29,8 @@ def runs(call: Call) -> list[dict[str, Any]]:
         event = calendar_event.parsed(call.needed("schedule"))
     except ValueError as error:
         raise ApiError(400, PARAMETERS, {"schedule": f"invalid format - {error}"}) from None
-    count, start = call.number("iterations") or 10, call.number("starttime")
+    count = call.number("iterations") or 10
+    start = call.number("starttime")
     if count > 100:
         raise ApiError(400, PARAMETERS, {"iterations": "value must have a maximum value of 100"})
     moment = int(call.world.utc(call.node)) if start is None else start

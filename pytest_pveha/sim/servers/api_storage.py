@@ -125,7 +125,8 @@ def may_see(call: Call, storage: str, row: dict[str, Any]) -> bool:
 
     pve-storage 8.3.8 and 9.1.7: Storage.pm, check_volume_access, as API2/Storage/Content.pm asks it.
     """
-    here, guest = f"/storage/{storage}", f"/vms/{row.get('vmid')}"
+    here = f"/storage/{storage}"
+    guest = f"/vms/{row.get('vmid')}"
     if call.may("Datastore.Allocate", here):
         return True
     if row["content"] in _READABLE:
@@ -143,7 +144,8 @@ def _volumes(call: Call, storage: str) -> list[dict[str, Any]]:
     named = _named(call, storage)
     if not call.world.storages.active(call.node, named):
         raise ApiError(500, f"storage '{storage}' is not online")
-    vmid, kind = call.number("vmid"), call.params.get("content")
+    vmid = call.number("vmid")
+    kind = call.params.get("content")
     return [
         volume
         for volume in volumes(call.facts, named)

@@ -39,7 +39,8 @@ def task_status(call: Call, node: str, upid: str) -> dict[str, Any]:
 def task_log(call: Call, node: str, upid: str) -> Listing:
     """Return what a task wrote."""
     lines = _task(call, upid).log
-    start, limit = call.number("start") or 0, call.number("limit") or 50
+    start = call.number("start") or 0
+    limit = call.number("limit") or 50
     shown = [{"n": number, "t": text} for number, text in enumerate(lines, 1)]
     return Listing(shown[start : start + limit], len(lines))
 
@@ -56,7 +57,8 @@ def listed(node: Node, params: Mapping[str, str], owner: str | None = None) -> L
         rows += [{**task_entry(task), **_process(task)} for task in newest if task.endtime is not None]
     user = params.get("userfilter", "").lower()
     chosen = [row for row in rows if user in row["user"].lower() and (owner is None or _sees(owner, row))]
-    start, limit = int(params.get("start", 0)), int(params.get("limit", 50))
+    start = int(params.get("start", 0))
+    limit = int(params.get("limit", 50))
     return Listing(chosen[start : start + limit], len(chosen))
 
 
@@ -74,7 +76,8 @@ def task_entry(task: PveTask) -> dict[str, Any]:
     if token:
         entry["tokenid"] = token
     if task.endtime is not None:
-        entry["endtime"], entry["status"] = task.endtime, task.exitstatus
+        entry["endtime"] = task.endtime
+        entry["status"] = task.exitstatus
     return entry
 
 

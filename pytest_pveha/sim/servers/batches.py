@@ -18,7 +18,9 @@ class Batch:
 
     def __init__(self, call: Invocation, folder: str) -> None:
         assert isinstance(call.names, Mapping)
-        self._world, self._node, self._folder = call.facts.world, call.facts.node, folder
+        self._world = call.facts.world
+        self._node = call.facts.node
+        self._folder = folder
         self._files = self._world.files[self._node.name]
         self._shell = Process(self._world, self._node, call.names, Stdin())
 

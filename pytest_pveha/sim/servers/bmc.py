@@ -13,7 +13,8 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.gate import WorldGate
 from pytest_pveha.sim.spec import BmcSpec
 
-POWER_UNIT, WATCHDOG_2 = 0x09, 0x23
+POWER_UNIT = 0x09
+WATCHDOG_2 = 0x23
 """Sensor types (IPMI 2.0, table 42-3)."""
 SENSOR_SPECIFIC = 0x6F
 """Event type (table 42-1)."""
@@ -98,7 +99,9 @@ class NodeBmc:
         self.guid = self._machine.spec.system_uuid
         self.serial = self._machine.spec.serial
         if self.spec.identity == "blank":
-            self.mac, self.guid, self.serial = "00:00:00:00:00:00", UUID(int=0), "To Be Filled By O.E.M."
+            self.mac = "00:00:00:00:00:00"
+            self.guid = UUID(int=0)
+            self.serial = "To Be Filled By O.E.M."
         elif self.spec.identity == "wrong":
             self.mac = f"02:00:00:00:ff:{self._machine.nodeid:02x}"
             self.guid = UUID(int=self._machine.spec.system_uuid.int + _FOREIGN)
@@ -126,7 +129,8 @@ class NodeBmc:
         return going if going in ("on", "off") and (going == "on") is not self.chassis_on() else ""
 
     def control(self, command: str) -> None:
-        world, name = self._gate.world, self._machine.name
+        world = self._gate.world
+        name = self._machine.name
         self._command, self._commanded_at = command, world.timeline.now
         if self.spec.power_seconds <= USUAL_SECONDS:
             world.chassis(name, command)

@@ -46,7 +46,8 @@ class NodeCertificate:
 
     def server_context(self, folder: Path) -> ssl.SSLContext:
         """Return a server context with this certificate; its files stay in ``folder``, the key readable only by us."""
-        certificate, key = folder / f"{self.node}.pem", folder / f"{self.node}.key"
+        certificate = folder / f"{self.node}.pem"
+        key = folder / f"{self.node}.key"
         certificate.write_bytes(self.certificate_pem)
         key.touch(mode=0o600)
         key.chmod(0o600)
@@ -107,7 +108,8 @@ def of_guest(sid: str, wanted: Certificate, epoch_utc: int) -> NodeCertificate:
     """Return such a certificate with a new key. No client can verify it: its issuer's key is thrown away."""
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, wanted.name)])
-    issuer, signer = subject, key
+    issuer = subject
+    signer = key
     if wanted.issuer:
         issuer = x509.Name([x509.NameAttribute(NameOID.ORGANIZATION_NAME, wanted.issuer)])
         signer = ec.generate_private_key(ec.SECP256R1())

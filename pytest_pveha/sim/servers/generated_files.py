@@ -281,7 +281,8 @@ def _corosync_conf(facts: NodeFacts) -> str:
 
 def _device(facts: NodeFacts) -> str:
     """Return corosync.conf's section for the quorum device, as `pvecm qdevice setup` writes it."""
-    spec, device = facts.world.spec, facts.world.corosync.device
+    spec = facts.world.spec
+    device = facts.world.corosync.device
     if not device.algorithm:
         return ""
     return (

@@ -32,7 +32,8 @@ class Current:
 
     def entries(self) -> list[Entry]:
         """Return the entries for quorum, master, fencing, LRMs and services."""
-        view, lrms = self._view, self._view.manager_status.get("lrm_status", {})
+        view = self._view
+        lrms = self._view.manager_status.get("lrm_status", {})
         quorum = {
             "id": "quorum",
             "node": view.node,
@@ -57,7 +58,8 @@ class Current:
         return "detected time drift!" if age < _DRIFT_SECONDS else "active"
 
     def _master(self) -> Entry:
-        master, written = self._manager["master_node"], self._manager["timestamp"]
+        master = self._manager["master_node"]
+        written = self._manager["timestamp"]
         word = self._word(written)
         if self._view.quorate and word != "active" and not self._view.resources:
             word = "idle"
@@ -79,7 +81,8 @@ class Current:
         node = self._manager.get("master_node", self._view.node)
         entry: Entry = {"id": "fencing", "node": node, "type": "fencing"}
         if disarm := self._manager.get("disarm"):
-            state, mode = disarm["state"], disarm["mode"]
+            state = disarm["state"]
+            mode = disarm["mode"]
             dog = "released" if state == "disarmed" else "active"
             text = f"{state}, resource mode: {mode} (CRM watchdog {dog})"
             return entry | {"armed-state": state, "resource_mode": mode, "status": text}

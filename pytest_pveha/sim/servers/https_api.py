@@ -250,7 +250,8 @@ class ApiServer:
 
         Requests that only read are left out, and so are the polls of agents: each new line copies the whole log.
         """
-        node, files = world.nodes[self.node_name], world.files[self.node_name]
+        node = world.nodes[self.node_name]
+        files = world.files[self.node_name]
         moment = datetime.fromtimestamp(world.utc_of(world.timeline.now, node), UTC)
         line = (
             f"::ffff:10.99.0.1 - {self._token_id} [{moment:%d/%m/%Y:%H:%M:%S %z}] "

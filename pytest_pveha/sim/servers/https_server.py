@@ -206,7 +206,8 @@ class _Handler(BaseHTTPRequestHandler):
                     # an array comes as its key again and again; PVE joins them with NUL as well (AnyEvent.pm)
                     params[key] = f"{params[key]}\0{value}" if key in params else value
         token = self._headers.get("x-auth-token", "")
-        cookie, authorization = self._headers.get("cookie", ""), self._headers.get("authorization", "")
+        cookie = self._headers.get("cookie", "")
+        authorization = self._headers.get("authorization", "")
         return HttpRequest(self.command, url.path, params, authorization, self._sock, token, cookie)
 
     def _send(self, reply: Reply) -> None:

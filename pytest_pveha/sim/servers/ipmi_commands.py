@@ -14,7 +14,10 @@ from uuid import UUID, uuid5
 from pytest_pveha.sim.servers.bmc import BmcBackend
 from pytest_pveha.sim.servers.ipmi_session import ADMINISTRATOR, OPERATOR, USER, IpmiRequest, Session, Suite
 
-CHASSIS, APPLICATION, STORAGE, TRANSPORT = 0x00, 0x06, 0x0A, 0x0C
+CHASSIS = 0x00
+APPLICATION = 0x06
+STORAGE = 0x0A
+TRANSPORT = 0x0C
 
 BOOT_FLAGS = 5
 
@@ -158,7 +161,10 @@ class IpmiCommands:
         return OK, bytes((self._policies,))
 
     def _boot_option(self, _: Session | None, data: bytes) -> Answer:
-        flags, parameter, _set, _block = self._backend.boot_flags(), data[0] & 0x7F, data[1], data[2]
+        flags = self._backend.boot_flags()
+        parameter = data[0] & 0x7F
+        _set = data[1]
+        _block = data[2]
         if flags is None:
             return INVALID_COMMAND, b""
         if parameter != BOOT_FLAGS:

@@ -22,8 +22,12 @@ AUTH_NONE = 0x00
 AUTH_RMCPP = 0x06
 
 PAYLOAD_IPMI = 0x00
-PAYLOAD_OPEN_REQUEST, PAYLOAD_OPEN_RESPONSE = 0x10, 0x11
-PAYLOAD_RAKP1, PAYLOAD_RAKP2, PAYLOAD_RAKP3, PAYLOAD_RAKP4 = 0x12, 0x13, 0x14, 0x15
+PAYLOAD_OPEN_REQUEST = 0x10
+PAYLOAD_OPEN_RESPONSE = 0x11
+PAYLOAD_RAKP1 = 0x12
+PAYLOAD_RAKP2 = 0x13
+PAYLOAD_RAKP3 = 0x14
+PAYLOAD_RAKP4 = 0x15
 
 # IPMI 2.0 table 13-15, RMCP+ and RAKP message status codes
 STATUS_OK = 0x00
@@ -39,7 +43,9 @@ STATUS_INVALID_CONFIDENTIALITY = 0x10
 STATUS_NO_SUITE = 0x11
 STATUS_ILLEGAL_PARAMETER = 0x12
 
-USER, OPERATOR, ADMINISTRATOR = 2, 3, 4
+USER = 2
+OPERATOR = 3
+ADMINISTRATOR = 4
 PRIVILEGES = {"USER": USER, "OPERATOR": OPERATOR, "ADMINISTRATOR": ADMINISTRATOR}
 
 IDLE_SECONDS = 60.0
@@ -132,20 +138,25 @@ def rmcpp_parse(data: bytes) -> Datagram:
     if len(data) < 12 + length:
         raise Malformed
     end = 12 + length
-    signed, code = data, b""
+    signed = data
+    code = b""
     if kind & 0x40:
         # the pad brings everything from the auth type to the "next header" to a multiple of four
         trailer = end + (-(length + 12 + 2)) % 4
-        signed, code = data[: trailer + 2], data[trailer + 2 :]
+        signed = data[: trailer + 2]
+        code = data[trailer + 2 :]
     return Datagram(kind & 0x3F, bool(kind & 0x80), bool(kind & 0x40), session_id, sequence, data[12:end], signed, code)
 
 
 def rmcpp_build(payload_type: int, payload: bytes, session: Session | None = None) -> bytes:
     """Return a whole datagram; with a session it is encrypted and signed by that session's suite."""
-    kind, session_id, sequence = payload_type, 0, 0
+    kind = payload_type
+    session_id = 0
+    sequence = 0
     if session is not None:
         session.sent += 1
-        session_id, sequence = session.console_id, session.sent
+        session_id = session.console_id
+        sequence = session.sent
         if session.suite.confidentiality:
             kind |= 0x80
             payload = _encrypt(session.cipher_key, payload)
@@ -270,7 +281,8 @@ class SessionTable:
         """Return the Open Session Response (table 13-10) to an Open Session Request."""
         if len(payload) < 32:
             raise Malformed
-        tag, console_id = payload[0], payload[4:8]
+        tag = payload[0]
+        console_id = payload[4:8]
         suite = self._choose(payload[8:32])
         if isinstance(suite, int):
             return bytes((tag, suite, 0, 0)) + console_id
@@ -318,7 +330,8 @@ class SessionTable:
         """RAKP message 2 (table 13-12) to RAKP message 1."""
         if len(payload) < 28 or len(payload) < 28 + payload[27]:
             raise Malformed
-        tag, bmc_id = payload[0], int.from_bytes(payload[4:8], "little")
+        tag = payload[0]
+        bmc_id = int.from_bytes(payload[4:8], "little")
         session = self._pending(bmc_id)
         if session is None:
             return bytes((tag, STATUS_INVALID_SESSION, 0, 0)) + bytes(4)
@@ -331,7 +344,8 @@ class SessionTable:
             return bytes((tag, refused, 0, 0)) + console_id
         session.last_active = now
         session.console_random, session.bmc_random = payload[8:24], secrets.token_bytes(16)
-        session.role, session.name = role, name
+        session.role = role
+        session.name = name
         code = session.digest(
             self._key,
             console_id,
@@ -356,7 +370,9 @@ class SessionTable:
         """RAKP message 4 (table 13-14) to RAKP message 3; None when the console only says that it gives up."""
         if len(payload) < 8:
             raise Malformed
-        tag, status, bmc_id = payload[0], payload[1], int.from_bytes(payload[4:8], "little")
+        tag = payload[0]
+        status = payload[1]
+        bmc_id = int.from_bytes(payload[4:8], "little")
         session = self._pending(bmc_id)
         if session is None or not session.console_random:
             return bytes((tag, STATUS_INVALID_SESSION, 0, 0)) + bytes(4)
@@ -377,7 +393,8 @@ class SessionTable:
         session.cipher_key = session.digest(master, b"\x02" * 20)[:16]
         session.privilege_limit = min(session.role & 0x0F or self._privilege, self._privilege)
         session.privilege = min(USER, session.privilege_limit)
-        session.established, session.last_active = True, now
+        session.established = True
+        session.last_active = now
         check = session.digest(master, session.console_random, bmc_id.to_bytes(4, "little"), self._guid)
         return bytes((tag, STATUS_OK, 0, 0)) + console_id + check[: session.suite.code_length]
 

@@ -68,7 +68,9 @@ def links_with_addresses(facts: NodeFacts) -> list[dict[str, Any]]:
     """
     rows = {row["ifname"]: {**row, "addr_info": []} for row in links(facts)}
     carried = {network: bond.name for bond in facts.world.bonds.specs for network in bond.carries}
-    node, ask, ceph = facts.node, facts.world.points.ask, facts.world.ceph
+    node = facts.node
+    ask = facts.world.points.ask
+    ceph = facts.world.ceph
     addresses = {
         facts.address(node, link): ask("corosync_card", carried.get(f"corosync{link}", f"enp{link + 1}s0"), node, link)
         for link in range(facts.world.spec.links)
@@ -116,14 +118,17 @@ def links_with_addresses(facts: NodeFacts) -> list[dict[str, Any]]:
 
 def further_links(facts: NodeFacts) -> dict[str, dict[str, Any]]:
     """Return the bridges for NAT, and the links of SDN's VLAN zone (pve-network, Zones/VlanPlugin.pm)."""
-    spec, bridge, veth = facts.world.spec, {"linkinfo": {"info_kind": "bridge"}}, {"linkinfo": {"info_kind": "veth"}}
+    spec = facts.world.spec
+    bridge = {"linkinfo": {"info_kind": "bridge"}}
+    veth = {"linkinfo": {"info_kind": "veth"}}
     port = next((bond.name for bond in facts.world.bonds.specs if "guest" in bond.carries), "eno1")
     found: dict[str, dict[str, Any]] = {}
     for number, name in enumerate(spec.nat_bridges):
         address = facts.world.points.ask("gateway_address", f"10.10.{number}.1", facts.node)
         found[name] = {**bridge, "addr_info": [{"family": "inet", "local": address, "prefixlen": 24}]}
     for vnet, tag in spec.vlan_vnets.items():
-        vlan, tagged = {"linkinfo": {"info_kind": "vlan", "info_data": {"id": tag}}}, f"vmbr0v{tag}"
+        vlan = {"linkinfo": {"info_kind": "vlan", "info_data": {"id": tag}}}
+        tagged = f"vmbr0v{tag}"
         found[vnet] = {**bridge}
         if spec.vlan_aware:
             found[f"vmbr0.{tag}"] = {**vlan, "link": "vmbr0", "master": vnet}

@@ -52,9 +52,13 @@ class Lun:
 
 def luns(facts: NodeFacts) -> list[Lun]:
     """Return the node's LUNs, one for each storage on iSCSI or Fibre Channel."""
-    world, node, numbers, found = facts.world, facts.node, count(1), []
+    world = facts.world
+    node = facts.node
+    numbers = count(1)
+    found = []
     for at, storage in enumerate(one for one in world.storages if one.kind in ("iscsi", "san") and not one.spec.nvme):
-        wwid, san = f"36001405{at + 1:025x}", storage.san
+        wwid = f"36001405{at + 1:025x}"
+        san = storage.san
         if san is None:
             reached = world.storages.reaches(node, storage)
             disk = LunPath(
@@ -81,12 +85,15 @@ def luns(facts: NodeFacts) -> list[Lun]:
 
 def fabrics(facts: NodeFacts) -> dict[str, str]:
     """Return the files of the node's NVMe controllers, one for each path, connected as Proxmox VE 9.3 does."""
-    node, numbers, files = facts.node, count(), {}
+    node = facts.node
+    numbers = count()
+    files = {}
     for at, storage in enumerate(facts.world.storages):
         if (san := storage.san) is None or not storage.spec.nvme:
             continue
         for path in (one for one in san.paths(node) if facts.world.points.ask("san_path_listed", True, node, one)):
-            number, own = next(numbers), f"{path.portal.rpartition('.')[0]}.{10 + node.nodeid}"
+            number = next(numbers)
+            own = f"{path.portal.rpartition('.')[0]}.{10 + node.nodeid}"
             values = {
                 "address": f"traddr={path.portal},trsvcid=4420,src_addr={own}",
                 "state": "live" if san.works(node, path) else "connecting",

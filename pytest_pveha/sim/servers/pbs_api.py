@@ -134,7 +134,8 @@ def _version(world: World, params: dict[str, str]) -> dict[str, str]:
 
 def _permissions(world: World, params: dict[str, str]) -> dict[str, dict[str, bool]]:
     """Return the token's privileges by path, and whether each holds below; paths without any are left out."""
-    spec, held = world.pbs.spec, _held(world.pbs)
+    spec = world.pbs.spec
+    held = _held(world.pbs)
     assert spec is not None
     store = f"/datastore/{spec.datastore}"
     path = params.get("path") or store
@@ -163,7 +164,8 @@ def _chosen(world: World, params: dict[str, str]) -> list[BackupSnapshot]:
     spec = world.pbs.spec
     assert spec is not None
     space = params.get("ns", "")
-    kind, number = params.get("backup-type"), params.get("backup-id")
+    kind = params.get("backup-type")
+    number = params.get("backup-id")
     if space not in ("", spec.namespace):
         if kind and number:  # its owner cannot be read, which is written to the server's log alone
             return []

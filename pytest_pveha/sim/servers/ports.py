@@ -253,7 +253,8 @@ class TcpPort:
 
     def _stop_listening(self) -> None:
         """Stop listening, and wake a thread in accept(). A listener that was shut down is never used again."""
-        listener, self._listener = self._listener, None
+        listener = self._listener
+        self._listener = None
         if listener is not None:
             with contextlib.suppress(OSError):
                 listener.shutdown(socket.SHUT_RDWR)

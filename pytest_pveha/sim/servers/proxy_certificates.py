@@ -10,7 +10,9 @@ from typing import Any
 
 from pytest_pveha.sim.servers.certs import Authority, NodeCertificate
 
-OWN, RENEWED, ACME = "own", "renewed", "acme"
+OWN = "own"
+RENEWED = "renewed"
+ACME = "acme"
 """A node's first certificate, its next one from the cluster's CA, and one from another CA."""
 
 

@@ -182,7 +182,8 @@ class RedfishServer:
             raise _Refused(401, "NoValidSession", "The user name or password is wrong.")
         if len(self._sessions) >= self._limit:
             raise _Refused(503, "SessionLimitExceeded", "There are too many sessions to open one more.")
-        token, identity = secrets.token_hex(16), secrets.token_hex(4)
+        token = secrets.token_hex(16)
+        identity = secrets.token_hex(4)
         self._sessions[token] = identity, now
         path = f"{ROOT}/SessionService/Sessions/{identity}"
         reply = self._json({"@odata.id": path, "Id": identity, "UserName": self._user}, status=201)
@@ -377,7 +378,8 @@ class RedfishServer:
     # --- its log ---------------------------------------------------------------------------------------------------
 
     def _logs(self) -> dict[str, Any]:
-        vendor, at = self._vendor, self._log
+        vendor = self._vendor
+        at = self._log
         other = self._manager if vendor.log_at == "Systems" else self._system
         documents: dict[str, Any] = {
             f"{other}/LogServices": _collection(f"{other}/LogServices", []),
@@ -459,7 +461,8 @@ class RedfishServer:
 
 def _boot(flags: bytes) -> dict[str, Any]:
     """Return the boot settings in Redfish's words (DSP0268, ComputerSystem, Boot)."""
-    valid, lasting = bool(flags[0] & 0x80), bool(flags[0] & 0x40)
+    valid = bool(flags[0] & 0x80)
+    lasting = bool(flags[0] & 0x40)
     return {
         "BootSourceOverrideEnabled": ("Continuous" if lasting else "Once") if valid else "Disabled",
         "BootSourceOverrideTarget": _TARGETS.get(flags[1] >> 2 & 0x0F, "None") if valid else "None",

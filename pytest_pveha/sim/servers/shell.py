@@ -77,7 +77,8 @@ class Stdin:
         """Return all that is left."""
         if self._text is None:
             raise NeedsInput
-        text, self._text = self._text, ""
+        text = self._text
+        self._text = ""
         return text
 
     def fill(self, text: str) -> None:
@@ -135,7 +136,9 @@ class Process:
             pipelines = parse(text)
         except SyntaxFailure as failure:
             return Result(2, err=f"bash: line 1: {failure}\n")
-        done, out, err = Result(), "", ""
+        done = Result()
+        out = ""
+        err = ""
         for pipeline in pipelines:
             if (pipeline.before == "&&" and done.status) or (pipeline.before == "||" and not done.status):
                 continue
@@ -214,7 +217,8 @@ class Process:
             return
         if generated_files.content(self._facts, path) is not None:
             raise FileTrouble("Read-only file system")  # what the world itself says
-        files, mode = self._world.files[self._node.name], 0o666 & ~self._umask
+        files = self._world.files[self._node.name]
+        mode = 0o666 & ~self._umask
         yield from self._patiently(lambda: files.write(path, "", mode, append=redirection.append))
 
     def _append(self, path: str, text: str) -> None:
@@ -243,7 +247,8 @@ class Process:
         return NodeFacts(self._world, self._node)
 
     def _words(self, words: list[str], stdin: Stdin, env: Mapping[str, str], depth: int) -> Steps:
-        name, args = words[0], words[1:]
+        name = words[0]
+        args = words[1:]
         if name in ("exec", "nohup", "command") and args and not args[0].startswith("-"):
             return (yield from self._words(args, stdin, env, depth))
         if name == "sudo" and (rest := _without_options(args)):

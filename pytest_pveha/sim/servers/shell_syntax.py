@@ -94,7 +94,8 @@ def parse(text: str) -> tuple[Pipeline, ...]:
         pending = []
         if end != "|":
             pipelines.append(Pipeline(before, tuple(commands)))
-            commands, before = [], end if end in ("&&", "||") else ";"
+            commands = []
+            before = end if end in ("&&", "||") else ";"
     if commands or before != ";":
         raise SyntaxFailure("syntax error: unexpected end of file")
     return tuple(pipelines)

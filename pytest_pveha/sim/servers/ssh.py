@@ -155,7 +155,8 @@ class SshServers:
                 process.stderr.write(reached.err)
                 process.exit(reached.status)
                 return
-            name, line = reached.out.strip(), " ".join(shlex.split(onward["line"]))
+            name = reached.out.strip()
+            line = " ".join(shlex.split(onward["line"]))
         if _READS_LINES.fullmatch(line):
             await self._lines(name, sock, process)
             return
@@ -179,7 +180,8 @@ class SshServers:
 
     async def _lines(self, name: str, sock: socket.socket, process: asyncssh.SSHServerProcess[str]) -> None:
         """A shell that reads its commands line by line, until nobody writes any more."""
-        text, status = "", 0
+        text = ""
+        status = 0
         with contextlib.suppress(OSError, asyncssh.Error):  # the client is gone
             while line := await process.stdin.readline():
                 text += line
@@ -191,7 +193,8 @@ class SshServers:
                 with _at_once(sock):
                     process.stdout.write(result.out)
                     process.stderr.write(result.err)
-                text, status = "", result.status
+                text = ""
+                status = result.status
             process.exit(status)
 
     async def _result(self, shell: Shell, line: str) -> Result | None:

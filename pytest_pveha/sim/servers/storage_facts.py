@@ -48,9 +48,11 @@ def entry(facts: NodeFacts, storage: Storage) -> dict[str, Any]:
     given = not storage.nodes or facts.node.name in storage.nodes
     active = given and facts.world.storages.active(facts.node, storage)
     figures = active and storage.kind != "iscsi"
-    total, used = _TOTAL, _USED
+    total = _TOTAL
+    used = _USED
     if (backup := facts.world.spec.backup) is not None:
-        total, used = backup.space_bytes, sum(row["size"] for row in volumes(facts, storage))
+        total = backup.space_bytes
+        used = sum(row["size"] for row in volumes(facts, storage))
     used = facts.world.points.ask("storage_used", used, storage, facts.node, total)
     return {
         "active": int(active),
@@ -126,7 +128,8 @@ def _listed(storage: Storage, guest: Guest, volid: str) -> dict[str, Any]:
 
 def volumes(facts: NodeFacts, storage: Storage) -> list[dict[str, Any]]:
     """Return the volumes on the storage as the node lists them: of a local storage only its own."""
-    world, node = facts.world, facts.node
+    world = facts.world
+    node = facts.node
     volumes: list[dict[str, Any]] = []
     restored = world.restores.made
     for guest in world.guests.values():

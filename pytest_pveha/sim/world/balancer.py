@@ -13,7 +13,9 @@ from pytest_pveha.sim.world.manager import Manager
 from pytest_pveha.sim.world.placement import Load
 from pytest_pveha.sim.world.service import MOVING, used_nodes
 
-_THRESHOLD, _ROUNDS, _MARGIN = 0.3, 3, 0.1
+_THRESHOLD = 0.3
+_ROUNDS = 3
+_MARGIN = 0.1
 """The defaults: the tolerated imbalance, for how many rounds it must be exceeded, and the least gain of a move."""
 
 
@@ -60,7 +62,9 @@ class Balancer:
 
     def _candidates(self) -> Iterator[tuple[float, list[str], str]]:
         """Yield the imbalance after each allowed move, its services and its target. No move leads to a rival."""
-        services, rules, load = self._manager.services, self._manager.rules, self._manager.load
+        services = self._manager.services
+        rules = self._manager.rules
+        load = self._manager.load
         for sid, service in services.items():
             bundle = sorted({sid, *rules.together.get(sid, ())} & services.keys())
             if service["node"] not in load.nodes or any(services[member]["state"] != "started" for member in bundle):

@@ -26,7 +26,9 @@ def change(world: Cluster, node: Node, words: list[str]) -> bool:
         case ["link", "add", "name", name, "type", "bridge", *options] if name not in bridges and len(name) < 16:
             bridges[name] = Bridge(vlan_aware="vlan_filtering" in options)
         case ["link", "set", "dev", name, "mtu", mtu, "arp", arp, ("up" | "down") as state] if name in bridges:
-            bridges[name].mtu, bridges[name].arp, bridges[name].up = int(mtu), arp == "on", state == "up"
+            bridges[name].mtu = int(mtu)
+            bridges[name].arp = arp == "on"
+            bridges[name].up = state == "up"
         case ["link", "del", "dev", name] if name in bridges:
             del bridges[name]
         case _:

@@ -86,7 +86,8 @@ class CanaryFolder:
 
     def text_from(self, offset: int) -> str:
         """Return the file from that byte on. Readers follow its end, so this reads the rows from there."""
-        texts, begins_at = [], self.size
+        texts = []
+        begins_at = self.size
         for row in reversed(self.rows):
             if begins_at <= offset:
                 break
@@ -119,7 +120,8 @@ class Canaries:
         for writer in self._writers(guest):
             if writer.process is process and writer.ended is None:
                 self._grow(guest)
-                writer.ended, writer.clean = self._world.timeline.now, clean
+                writer.ended = self._world.timeline.now
+                writer.clean = clean
 
     # programs in guests
 
@@ -252,13 +254,15 @@ class Canaries:
         return writer.next if writer.next < end else None
 
     def _write(self, guest: Guest, disk: CanaryFolder, writer: CanaryWriter, stalls: Sequence[Stall]) -> None:
-        process, begun = writer.process, writer.next
+        process = writer.process
+        begun = writer.next
         wall = int(self._world.spec.epoch_utc + begun // SECOND)
         writer.number += 1
         body = f"{writer.number} {writer.incarnation} {self._uptime(process, begun)} {wall} {writer.acknowledged}"
         writer.hash = hashlib.sha256(f"{writer.hash} {body}".encode()).hexdigest()
         row = CanaryLine(f"{writer.begin}{body} {writer.hash}\n", begun, None)
-        writer.begin, writer.count = "", writer.count + 1
+        writer.begin = ""
+        writer.count = writer.count + 1
         disk.append(row)
         writer.hanging = row
         done = self._done(guest, writer, begun, stalls)
@@ -319,7 +323,10 @@ class Canaries:
         Args:
             of: the incarnation that has died. Without it, the guest has started from a replica.
         """
-        left, lost, read_back, position = [], [], [], 0
+        left = []
+        lost = []
+        read_back = []
+        position = 0
         for row in disk.rows:
             position += len(row.text)
             is_safe = row.acknowledged is not None and row.acknowledged <= kept

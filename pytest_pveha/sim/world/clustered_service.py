@@ -26,7 +26,8 @@ class ClusteredService:
 
     def answering(self) -> bool:
         """Return whether the address answers now. Call it after every event."""
-        world, timeline = self._world, self._world.timeline
+        world = self._world
+        timeline = self._world.timeline
         up = [vmid for vmid in self._spec.members if world.guest_answering(vmid)]
         if self._holder not in up and self._takeover is None:
             seconds = world.points.ask("takeover_seconds", TAKEOVER, self._spec.name)

@@ -14,7 +14,8 @@ if TYPE_CHECKING:
 def take(manager: Manager) -> None:
     """Carry out, refuse or ignore every waiting command, and log which."""
     store = manager.world.pmxcfs.store
-    lines, store.commands = store.commands, []
+    lines = store.commands
+    store.commands = []
     for line in lines:
         match line.split():
             case ["migrate" | "relocate" as verb, sid, target]:
@@ -46,7 +47,8 @@ def _move(manager: Manager, line: str, verb: str, sid: str, target: str) -> None
 
 
 def _queue_move(manager: Manager, line: str, verb: str, sid: str, target: str) -> None:
-    services, rules = manager.services, manager.rules
+    services = manager.services
+    rules = manager.rules
     if _is_blocked(manager, sid, target):
         manager.say(f"crm command '{line}' error - service '{sid}' is not allowed on node '{target}'")
         manager.world.truth("move_blocked", {"vmid": int(sid.partition(":")[2]), "node": target})

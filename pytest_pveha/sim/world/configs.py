@@ -77,7 +77,8 @@ def with_new_mac(world: Core, card: str) -> str:
 
 
 def _from_spec(world: Core, guest: Guest) -> dict[str, str]:
-    vmid, storage = guest.vmid, world.storage_of(guest)
+    vmid = guest.vmid
+    storage = world.storage_of(guest)
     size = f"size={guest.spec.disk_bytes >> 30}G"
     predecessors = world.retired[vmid]  # a new guest under an old number has another MAC address and UUID
     mac = f"BC:24:11:{predecessors:02X}:{vmid >> 8 & 255:02X}:{vmid & 255:02X}"

@@ -192,7 +192,8 @@ class Core(ABC):
 
     def open_task(self, node: Node, kind: str, subject: str, user: str) -> PveTask:
         """Start a task on the node."""
-        pid, start = self.new_pid(node), int(self.utc(node))
+        pid = self.new_pid(node)
+        start = int(self.utc(node))
         pstart = (self.timeline.now - (node.booted_at or 0)) * 100 // SECOND
         upid = f"UPID:{node.name}:{pid:08X}:{pstart:08X}:{start:08X}:{kind}:{subject}:{user}:"
         task = PveTask(upid, node.name, pid, pstart, start, kind, subject, user)
@@ -209,5 +210,6 @@ class Core(ABC):
 
 def _guest(spec: GuestSpec) -> Guest:
     guest = Guest(spec.vmid, spec.name, spec.kind, spec, spec.node)
-    guest.disk_node, guest.start_failures = spec.node, spec.start_failures
+    guest.disk_node = spec.node
+    guest.start_failures = spec.start_failures
     return guest

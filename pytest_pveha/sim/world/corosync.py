@@ -154,7 +154,8 @@ class Corosync:
         if any(other.members != _ids(group) for other in group):
             return
         node.syncing = False
-        waiting, node.stalled = node.stalled, []
+        waiting = node.stalled
+        node.stalled = []
         for act in waiting:
             self._world.on(node, 0.02, act, "a stalled round goes on")
 
@@ -238,7 +239,8 @@ class Corosync:
     def forget(self, node: Node) -> None:
         """Forget the daemon's membership after it ended, in good order or not."""
         node.corosync_up = node.syncing = False
-        node.members, node.ring_id = frozenset(), ""
+        node.members = frozenset()
+        node.ring_id = ""
         node.stalled.clear()
 
     def woken(self, node: Node) -> None:
@@ -380,7 +382,9 @@ class Corosync:
         ring = self._name(ids)
         before = {node.name: (node.members, self._world.quorate(node), self.has_quorum(node)) for node in group}
         for node in group:
-            node.members, node.ring_id, node.syncing = ids, ring, False
+            node.members = ids
+            node.ring_id = ring
+            node.syncing = False
             if len(ids) == len(self._world.nodes):
                 self._alone.discard(node.name)
         self.device.decided(group)
@@ -393,7 +397,8 @@ class Corosync:
         for node in group:
             self._world.follow_quorum(node, before[node.name][1])
         for position, node in enumerate(group):
-            waiting, node.stalled = node.stalled, []
+            waiting = node.stalled
+            node.stalled = []
             for act in waiting:
                 # after the daemon has synchronised: 2 to 5 ms for the ring, 10 for the file system
                 self._world.on(node, 0.02 + 0.003 * position, act, "a stalled round goes on")
@@ -402,7 +407,8 @@ class Corosync:
 
     def _record(self, node: Node, old: frozenset[int], was_quorate: bool, silent: frozenset[int]) -> None:
         ids = node.members
-        joined, left = sorted(ids - old), sorted(old - ids)
+        joined = sorted(ids - old)
+        left = sorted(old - ids)
         self._say(node, f"[QUORUM] Sync members[{len(ids)}]: {_list(ids)}")
         if joined:
             self._say(node, f"[QUORUM] Sync joined[{len(joined)}]: {_list(joined)}")

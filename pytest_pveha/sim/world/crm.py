@@ -140,7 +140,8 @@ class Crm(Daemon):
         """
         store = self._world.pmxcfs.store
         lock = store.locks.get(MANAGER_LOCK)
-        states, services = store.manager["node_status"], store.manager["service_status"]
+        states = store.manager["node_status"]
+        services = store.manager["service_status"]
         if states.get(self._node.name) == "fence" or fenced_count(services, self._node.name):
             return False
         if lock is not None and lock.holder == self._node.name and lock.life == self._node.life:
@@ -153,7 +154,8 @@ class Crm(Daemon):
         return False
 
     def _become_master(self) -> None:
-        self._found_free, self._idle_rounds = False, 0
+        self._found_free = False
+        self._idle_rounds = 0
         self._manager = Master(self._world, self._node, self._say)
         self._say(f"successfully acquired lock '{MANAGER_LOCK}'")
         self._say("watchdog active")

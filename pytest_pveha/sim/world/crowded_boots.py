@@ -48,7 +48,8 @@ class CrowdedBoots:
                 boot.slowness = slowness
 
     def _stretch(self, boot: _Boot, factor: float) -> None:
-        timeline, moved = self._world.timeline, []
+        timeline = self._world.timeline
+        moved = []
         boot.process.had_network = has_network(self._world, boot.guest)
         for event in boot.events:
             if event.when > timeline.now:

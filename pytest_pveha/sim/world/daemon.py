@@ -125,7 +125,8 @@ class Daemon:
             self._node.crm = None
         if self._node.lrm is self:
             self._node.lrm = None
-        waiting, self._then = self._then, []
+        waiting = self._then
+        self._then = []
         for act in waiting:
             act()
 

@@ -45,7 +45,8 @@ def end(manager: Manager) -> None:
 
 def proceed(manager: Manager) -> set[str]:
     """Run one round of a stack that is disarming or disarmed; return the services that it still waits for."""
-    services, mode = manager.services, manager.status["disarm"]["mode"]
+    services = manager.services
+    mode = manager.status["disarm"]["mode"]
     waiting = {sid for sid, service in services.items() if service["state"] in ("fence", "recovery", *MOVING)}
     for sid in sorted(waiting):
         manager.say(f"deferring disarm - service '{sid}' is in '{services[sid]['state']}' state")

@@ -290,7 +290,8 @@ class NodeFiles:
 
     def rename(self, old: str, new: str) -> None:
         """Move the entry; atomic if both paths are on one file system."""
-        old, new = _plain(old), _plain(new)
+        old = _plain(old)
+        new = _plain(new)
         entry = self.find(new)
         if entry is not None and entry.is_folder:
             new = f"{new}/{old.rpartition('/')[2]}"

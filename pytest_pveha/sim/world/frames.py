@@ -57,7 +57,9 @@ class Frames:
     """The running programs of one world."""
 
     def __init__(self, world: Core, bonds: Bonds, has_link: Callable[[Node], bool]) -> None:
-        self._world, self._bonds, self._has_link = world, bonds, has_link
+        self._world = world
+        self._bonds = bonds
+        self._has_link = has_link
         bonds.listeners.append(self._note_gaps)
         self._senders: dict[int, _Sender] = {}
 
@@ -104,7 +106,8 @@ class Frames:
     def _send(
         self, guest: Guest, process: GuestProcess, rounds: int, given: Sequence[str], *, pulses: bool
     ) -> tuple[int, str, str]:
-        world, nics = self._world, []
+        world = self._world
+        nics = []
         settings = [value for key, value in config_of(world, guest).items() if NETWORK.fullmatch(key)]
         for mac, mtu, *gateways in (word.split("/") for word in given):
             if (setting := next((one for one in settings if mac in one), None)) is None:

@@ -14,7 +14,8 @@ from pytest_pveha.sim.world.service import active_count
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.manager import Manager
 
-_FIRST, _AGAIN = 3, 6
+_FIRST = 3
+_AGAIN = 6
 
 
 class GroupMigration:

@@ -71,7 +71,8 @@ def netstat(world: Core, guest: Guest) -> str:
     rows = []
     for socket in sockets(world, guest):
         peer = "0.0.0.0:0    LISTENING" if socket.protocol == "tcp" else "*:*"
-        local, pid = f"{socket.address}:{socket.port}", pids.get(socket.owner, 4)
+        local = f"{socket.address}:{socket.port}"
+        pid = pids.get(socket.owner, 4)
         rows.append(f"  {socket.protocol.upper()}    {local}    {peer}    {pid}\r\n")
     return "".join(rows)
 
@@ -87,7 +88,8 @@ def windows_services(world: Core, guest: Guest) -> str:
     for number, unit in enumerate(units(world, guest)):
         state = "Running" if unit.state == "active running" else "Stopped"
         mode = "Manual" if unit.starts in ("by hand", "on demand") else "Auto"
-        has_trigger, is_of_windows = unit.starts == "on demand", unit.name in ("RpcSs", "LanmanServer")
+        has_trigger = unit.starts == "on demand"
+        is_of_windows = unit.name in ("RpcSs", "LanmanServer")
         service = f"service|{unit.name}|{state}|{mode}|{_pid(number, unit)}|{has_trigger}|{is_of_windows}"
         rows.append(f"session|{_SESSION_PID}" if unit.name == SESSION else service)
     return "".join(f"{row}\r\n" for row in rows)

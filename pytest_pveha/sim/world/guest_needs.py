@@ -77,7 +77,8 @@ class GuestNeeds:
 
     def _asks_through(self, neighbour: Neighbour, copy: Guest, address: str) -> bool:
         """Note a copy's request as the program in its closed network does, and hand it to the connected copy."""
-        world, now = self._world, self._world.timeline.now
+        world = self._world
+        now = self._world.timeline.now
         via = "" if address.startswith(_GUESTS_NETWORK) else GATEWAY
         asked = neighbour.asked.setdefault(address, Asked(via, now))
         asked.count(now)

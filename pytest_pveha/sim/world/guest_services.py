@@ -128,9 +128,11 @@ def enable(world: Core, guest: Guest, names: Sequence[str]) -> list[str]:
 
 
 def _of_system(world: Core, guest: Guest) -> list[Socket]:
-    first, last = Socket(22, "ssh.service"), Socket(80, "nginx.service")
+    first = Socket(22, "ssh.service")
+    last = Socket(80, "nginx.service")
     if is_windows(world, guest):
-        first, last = Socket(135, "RpcSs"), Socket(445, "LanmanServer")
+        first = Socket(135, "RpcSs")
+        last = Socket(445, "LanmanServer")
     if has_booted(world, guest):
         return [first, last]
     return [first] if has_network(world, guest) else []
@@ -142,7 +144,8 @@ def _name_of(world: Core, guest: Guest, service: GuestServiceSpec) -> str:
 
 
 def _units_of(world: Core, guest: Guest, service: GuestServiceSpec) -> Iterator[Unit]:
-    process, unit = _process(guest), Unit(_name_of(world, guest, service), starts=service.starts)
+    process = _process(guest)
+    unit = Unit(_name_of(world, guest, service), starts=service.starts)
     if service.starts == "in a session":
         yield from [Unit(SESSION)] if process.is_from_before else ()
     elif service.held_by == "docker":

@@ -46,7 +46,8 @@ _SURVIVES = 20.0
 """Seconds until a VM executes an instruction that its new CPU lacks. The figure is arbitrary."""
 _LASTING_LOCKS = ("destroyed", "disk", "fstrim")
 """The locks of containers that HA doesn't remove at a recovery (pve-ha-manager 5.2, Manager.pm)."""
-_MOST_RESERVE, _RESERVE_SHARE = 1 << 30, 32
+_MOST_RESERVE = 1 << 30
+_RESERVE_SHARE = 32
 """A copy gives way when less is available than 1 GiB, or than that part of a small node's memory."""
 _MOUNT = 45.0
 """Seconds that ext4's multi-mount protection delays a disk that wasn't unmounted (measured on PVE 9.2.11)."""
@@ -348,7 +349,8 @@ class GuestActs:
 
     def _send(self, move: _Move, size: int) -> float:
         """Return the seconds until so many bytes are sent. A node's NIC serves its migrations in their order."""
-        spec, now = self._world.spec, self._world.timeline.now / SECOND
+        spec = self._world.spec
+        now = self._world.timeline.now / SECOND
         seconds = size / (spec.migration_mib * _MIB)
         if spec.link_mbit is None or not size:
             return seconds
@@ -381,7 +383,9 @@ class GuestActs:
         return None
 
     def _possible(self, move: _Move) -> bool:
-        world, node, there = self._world, move.node, self._world.nodes[move.target]
+        world = self._world
+        node = move.node
+        there = self._world.nodes[move.target]
         joined = there.cfs_joined and world.view_members(node) == world.view_members(there)
         return joined and world.quorate(node) and not node.syncing and move.guest.config_node == node.name
 
@@ -392,7 +396,8 @@ class GuestActs:
             self._move_failed(move)
             return
         downtime = self._rng.uniform(0.03, 0.15)
-        was_answering, process.answering = process.answering, False
+        was_answering = process.answering
+        process.answering = False
         if was_answering:
             self._world.truth("guest_silent", {"vmid": move.guest.vmid, "node": move.node.name})
         move.task.log.append(self._speed(move, downtime))
@@ -421,7 +426,9 @@ class GuestActs:
         if not self._possible(move):
             self._move_failed(move)
             return
-        guest, node, there = move.guest, move.node, self._world.nodes[move.target]
+        guest = move.guest
+        node = move.node
+        there = self._world.nodes[move.target]
         guest.config_node = guest.disk_node = there.name
         identities.written(self._world, guest)
         self._replication.moved(guest, node.name, there.name)
@@ -473,16 +480,21 @@ class GuestActs:
 
     def _hand_over(self, guest: Guest, old: GuestProcess, new: GuestProcess) -> None:
         new.answering, new.agent_up = old.answering, old.agent_up
-        new.recovered, new.booted_at = old.recovered, old.booted_at
-        new.boot_seconds, new.is_from_before = old.boot_seconds, old.is_from_before
-        new.services, new.had_network = old.services, old.had_network
+        new.recovered = old.recovered
+        new.booted_at = old.booted_at
+        new.boot_seconds = old.boot_seconds
+        new.is_from_before = old.is_from_before
+        new.services = old.services
+        new.had_network = old.had_network
         self._canaries.moved(guest, old, new)
         if old.answering:
             return
         timeline = self._world.timeline
-        boot, elapsed = old.boot_seconds, (timeline.now - old.booted_at) / SECOND
+        boot = old.boot_seconds
+        elapsed = (timeline.now - old.booted_at) / SECOND
         if elapsed >= boot:  # it has fallen silent after its boot, and takes as long to recover
-            boot, elapsed = guest.spec.boot_seconds, 0.0
+            boot = guest.spec.boot_seconds
+            elapsed = 0.0
         timeline.after(max(0.0, boot * EARLY - elapsed), lambda: self._agent(guest, new), "the agent answers")
         timeline.after(boot - elapsed, lambda: self.answer(guest, new), "the application answers")
 

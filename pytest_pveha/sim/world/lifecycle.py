@@ -105,7 +105,8 @@ class Lifecycle:
         self._manager.change(sid, "started", node=node)
 
     def _started(self, sid: str, service: Facts) -> None:
-        watch, node = self._manager.watch, service["node"]
+        watch = self._manager.watch
+        node = service["node"]
         if not watch.online(node):
             if self._lost(sid, service) or watch.states.get(node) != "maintenance":
                 return
@@ -142,7 +143,8 @@ class Lifecycle:
         return False
 
     def _place(self, sid: str, service: Facts) -> None:
-        wanted, code = STAY, self._result(service)
+        wanted = STAY
+        code = self._result(service)
         if code == 0:
             if failed := service.pop("failed_nodes", None):
                 where = f"on node '{service['node']}', failed nodes: {', '.join(failed)}"
@@ -254,13 +256,15 @@ class Lifecycle:
             self._manager.change(sid, "request_start", node=service["node"])
 
     def _freeze(self, sid: str, service: Facts) -> None:
-        manager, node = self._manager, service["node"]
+        manager = self._manager
+        node = service["node"]
         thaws = manager.world.points.ask("thaws_services", True, manager.world.nodes[node])
         if manager.modes.get(node) == "active" and thaws:
             manager.change(sid, self._alive(sid))
 
     def _recovery(self, sid: str, service: Facts) -> None:
-        manager, fenced = self._manager, service["node"]
+        manager = self._manager
+        fenced = service["node"]
         target = manager.choose(sid, BEST)
         if target is None:
             self._say(f"recovering service '{sid}' from fenced node '{fenced}' failed, no recovery node found")

@@ -28,7 +28,8 @@ _ANY_PORT = 45678
 """Stands for a client's port."""
 _PACKET_BYTES = 108
 """The size of a corosync heartbeat, with its headers."""
-IN, OUT = "input", "output"
+IN = "input"
+OUT = "output"
 
 
 @dataclass(frozen=True, slots=True)
@@ -204,7 +205,8 @@ class Network:
         streams = 0
         for link in range(self._world.spec.links):
             port = COROSYNC_PORT + link
-            mine, theirs = self.address(node, link), self.address(other, link)
+            mine = self.address(node, link)
+            theirs = self.address(other, link)
             going = Packet(mine, theirs, "udp", port, port)
             coming = Packet(theirs, mine, "udp", port, port)
             streams += rule.matches(going)
@@ -257,7 +259,8 @@ class Network:
 
     def _echo_out(self, node: Node, host: str) -> bool:
         mine = self.address(node)
-        going, coming = Packet(mine, host, "icmp", 0, 0), Packet(host, mine, "icmp", 0, 0)
+        going = Packet(mine, host, "icmp", 0, 0)
+        coming = Packet(host, mine, "icmp", 0, 0)
         return not self._dropped(node, OUT, going) and not self._dropped(node, IN, coming)
 
     def reaches(self, node: Node, host: str, mine: str = "", port: int = QNETD_PORT) -> bool:
@@ -294,7 +297,8 @@ class Network:
         """Return whether the node's filters let clients reach the port, and its answers leave."""
         if not self._tables[node.name]:
             return True
-        mine, theirs = self.management(node), self.seen_from
+        mine = self.management(node)
+        theirs = self.seen_from
         coming = Packet(theirs, mine, "tcp", _ANY_PORT, port)
         going = Packet(mine, theirs, "tcp", port, _ANY_PORT)
         return not self._dropped(node, IN, coming) and not self._dropped(node, OUT, going)

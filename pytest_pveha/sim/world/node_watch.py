@@ -44,7 +44,9 @@ class NodeWatch:
 
     def look(self, members: frozenset[str], modes: Mapping[str, str]) -> None:
         """Update the nodes' states from the members and LRM modes that the round saw."""
-        self.members, self._marked_now, self.in_a_hurry = members, set(), False
+        self.members = members
+        self._marked_now = set()
+        self.in_a_hurry = False
         now = self._world.timeline.now
         for name in sorted(self._world.nodes):
             state = self.states.setdefault(name, "online")
@@ -108,6 +110,7 @@ class NodeWatch:
 
     def change(self, name: str, state: str) -> None:
         """Set the node's state."""
-        old, self.states[name] = self.states[name], state
+        old = self.states[name]
+        self.states[name] = state
         self._say(f"node '{name}': state changed from '{old}' => '{state}'")
         self._world.truth("node_state", {"node": name, "old": old, "new": state})

@@ -20,7 +20,9 @@ if TYPE_CHECKING:
 
 WITHIN_A_ROOM = PathSpec("", "", delay_ms=0.08, jitter_ms=0.01)
 """The path over a single switch."""
-_STRAINED, _LOSSY, _UNEVEN = 10.0, 0.5, 3.0
+_STRAINED = 10.0
+_LOSSY = 0.5
+_UNEVEN = 3.0
 """Round trip (ms), loss (percent) and jitter (ms) above which a ring of more than three nodes complains."""
 _COMPLAINS = (15.0, 45.0)
 """Seconds between two complaints."""

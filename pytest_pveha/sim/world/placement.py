@@ -15,7 +15,9 @@ from pytest_pveha.sim.world.model import Facts
 from pytest_pveha.sim.world.rules import Compiled
 from pytest_pveha.sim.world.service import used_nodes
 
-STAY, BEST, NEXT = "stay", "best", "next"
+STAY = "stay"
+BEST = "best"
+NEXT = "next"
 """Which node is wanted: the present one if it is fit, the best, or the best on which the service hasn't failed."""
 _WEIGHTS = (1.0, 2.0, 5.0, 10.0)
 """Mean and highest processor use, mean and highest memory use."""
@@ -64,12 +66,14 @@ class Load:
         columns = list(zip(*rows.values(), strict=True))
         norms = [sqrt(sum(value * value for value in column)) or 1.0 for column in columns]
         scale = [weight / sum(_WEIGHTS) / norm for weight, norm in zip(_WEIGHTS, norms, strict=True)]
-        best, worst = [min(column) for column in columns], [max(column) for column in columns]
+        best = [min(column) for column in columns]
+        worst = [max(column) for column in columns]
         return {node: 1.0 - _closeness(row, best, worst, scale) for node, row in rows.items()}
 
     def _figures(self, sid: str, target: str) -> tuple[float, ...]:
         """Return the mean (of squares) and highest use of processors and memory, with the service on the target."""
-        cpu, memory = [], []
+        cpu = []
+        memory = []
         for node, size in self.nodes.items():
             carried = self.carried[node] | ({sid} if node == target else set())
             cpu.append(sum(self.sizes[other].cpus for other in carried) / size.cpus)
@@ -97,7 +101,8 @@ def choose(
     sid: str, services: Mapping[str, Facts], rules: Compiled, load: Load, *, failback: bool, wanted: str = STAY
 ) -> str | None:
     """Return the node that the service should be on; None if no online node is fit."""
-    service, online = services[sid], load.nodes
+    service = services[sid]
+    online = load.nodes
     here: str = service["node"]
     preferred = rules.preferred(sid, online)
     if not preferred:

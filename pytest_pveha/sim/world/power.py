@@ -116,7 +116,8 @@ class Power:
         node.mains = on
         self._world.truth("mains", {"node": name, "on": on})
         if not on:
-            self._was_on[name], node.bmc_up = node.chassis_on, False
+            self._was_on[name] = node.chassis_on
+            node.bmc_up = False
             self._off(node)
             return
         self._world.timeline.after(_BMC_BOOT, lambda: self._bmc_boots(node), f"the BMC of {name} boots")
@@ -199,7 +200,8 @@ class Power:
             world.guest_acts.gone(guest, node.name, f"node dead: {why}")
         for task in node.tasks:
             if task.endtime is None:
-                task.endtime, task.exitstatus = int(world.utc(node)), "unexpected status"
+                task.endtime = int(world.utc(node))
+                task.exitstatus = "unexpected status"
                 world.witness.task_is_cut(task)
         if was_running:
             world.truth("dead", {"node": node.name, "why": why})
@@ -238,7 +240,8 @@ class Power:
 
     def userland(self, node: Node) -> None:
         """Start the operating system with SSH; the cluster's daemons follow."""
-        world, uniform = self._world, self._rng.uniform
+        world = self._world
+        uniform = self._rng.uniform
         self.new_boot(node, world.timeline.now)
         world.log(node, "kernel", f"Linux version {world.kernel_of(node)}", 0)
         for name in self.units:

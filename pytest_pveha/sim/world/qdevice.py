@@ -68,7 +68,8 @@ class Qdevice:
         """Connect every node, as if for days."""
         if self.algorithm:
             self._connected = set(self._world.nodes)
-            ask, nodes = self._world.points.ask, self._world.nodes
+            ask = self._world.points.ask
+            nodes = self._world.nodes
             self._cast = {name: ask("device_votes", self.votes, node) for name, node in nodes.items()}
 
     def state(self, node: Node) -> str:
@@ -95,7 +96,8 @@ class Qdevice:
         if not self.algorithm:
             return
         for node in self._world.nodes.values():
-            up, stands = self._reaches(node), node.name in self._connected
+            up = self._reaches(node)
+            stands = node.name in self._connected
             if up == stands:
                 if change := self._changes.pop(node.name, None):
                     change.cancel()
@@ -106,7 +108,8 @@ class Qdevice:
 
     def _miss(self, node: Node) -> float:
         """Return the seconds until the node misses qnetd, and draw when qnetd misses the node."""
-        after, now = self._rng.uniform(*_UNANSWERED), self._world.timeline.now
+        after = self._rng.uniform(*_UNANSWERED)
+        now = self._world.timeline.now
         unheard = self._rng.uniform(*_UNHEARD)
         self._missed[node.name] = now + round(after * SECOND), now + round(unheard * SECOND)
         return after

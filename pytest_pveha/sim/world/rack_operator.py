@@ -39,7 +39,8 @@ class OperatorAtWork:
 
     def paged(self, node: str, text: str, environment: Mapping[str, str]) -> None:
         """Give them a message; they act on it later."""
-        world, play = self._world, self._world.spec.operator
+        world = self._world
+        play = self._world.spec.operator
         answer = _ANSWER.search(text)
         task = next((task for task, words in _TASKS.items() if words.search(text)), "")
         if play is None or answer is None or not world.points.ask("operator_obeys", True, task):

@@ -17,7 +17,8 @@ def replace_guest(site: Site, guest: Guest, name: str, user: str) -> None:
 
     The guest must not be under HA. Raises Refused if its node can't stop it.
     """
-    world, node = site.world, site.world.nodes[guest.config_node]
+    world = site.world
+    node = site.world.nodes[guest.config_node]
     settings = dict(guest.spec.settings)
     for key, text in config_of(world, guest).items():
         if key.startswith("net"):

@@ -109,7 +109,8 @@ class Replication:
             self.scheduler(node)
 
     def _begin_job(self, job: Job) -> None:
-        world, source = self._world, self._world.nodes[job.source]
+        world = self._world
+        source = self._world.nodes[job.source]
         job.target = world.points.ask("replication_target", job.target, job)
         if not world.points.ask("replication_runs", True, job):
             return
@@ -119,7 +120,9 @@ class Replication:
         state.last_sync = state.last_try = last
         state.duration = job.seconds
         if error := world.points.ask("replication_error", "", job):
-            state.last_sync, state.fail_count, state.error = last - _OLD, _FAILURES, error
+            state.last_sync = last - _OLD
+            state.fail_count = _FAILURES
+            state.error = error
         if job.disable:
             state.last_sync = state.last_try = last - _OLD
         self._keep(job, state.last_sync, self._moment(source, state.last_sync))
@@ -218,7 +221,8 @@ class Replication:
         job.state(node.name).last_try = 0
 
     def _run(self, job: Job, node: Node, now: int, done: frozenset[str]) -> None:
-        state, there = job.state(node.name), self._world.nodes[job.target]
+        state = job.state(node.name)
+        there = self._world.nodes[job.target]
         state.last_try, state.pid = now, self._world.new_pid(node)
         job.log = [f"{job.id}: start replication job", f"{job.id}: volumes => {self.volume(job.guest)}"]
         began = self._world.timeline.now
@@ -241,7 +245,8 @@ class Replication:
         return ""
 
     def _ended(self, job: Job, node: Node, now: int, began: int, error: str) -> None:
-        state, there = job.state(node.name), self._world.nodes[job.target]
+        state = job.state(node.name)
+        there = self._world.nodes[job.target]
         state.duration = round((self._world.timeline.now - began) / SECOND, 6)
         if not error and not there.running:
             error = "command 'zfs recv' failed: exit code 255"
@@ -251,7 +256,9 @@ class Replication:
             job.log.append(f"{job.id}: end replication job with error: {error}")
             self._world.log(node, "pvescheduler", f"{job.id}: got unexpected replication job error - {error}")
             return
-        state.last_sync, state.fail_count, state.error = now, 0, ""
+        state.last_sync = now
+        state.fail_count = 0
+        state.error = ""
         if self._base(job, node) is not None:
             self.bases.pop((job.guest.vmid, node.name))
         self._keep(job, now, began)
@@ -308,7 +315,8 @@ class Replication:
         for job in self.jobs.values():
             if job.guest is guest and job.target == target:
                 known = job.state(source)
-                job.target, job.source = source, target
+                job.target = source
+                job.source = target
                 job.states[target, source] = JobState(now, now, 0, known.duration)
                 self.copies[guest.vmid, source] = Replica(self._world.timeline.now, now)
             elif job.guest is guest:

@@ -86,7 +86,8 @@ class Restores:
 
     def begin(self, node: Node, kind: str, vmid: int, archive: str, options: Mapping[str, str], user: str) -> str:
         """Begin a restore to that number; return the task's UPID. Raises Refused with PVE's words."""
-        world, what = self._world, "VM" if kind == "vm" else "CT"
+        world = self._world
+        what = "VM" if kind == "vm" else "CT"
         if not world.quorate(node):
             raise Refused("cluster not ready - no quorum?")
         if vmid in world.guests:
@@ -133,7 +134,9 @@ class Restores:
         """Create the disk and open the backup."""
         if restore.stopped:
             return
-        snapshot, guest, pbs = restore.snapshot, restore.guest, self._pbs
+        snapshot = restore.snapshot
+        guest = restore.guest
+        pbs = self._pbs
         assert pbs.spec is not None
         is_root = restore.task.user == "root@pam"
         version = self._world.version_of(restore.node)
@@ -194,7 +197,8 @@ class Restores:
     def _step(self, restore: Restore) -> None:
         if restore.stopped:
             return
-        world, size = self._world, restore.snapshot.size
+        world = self._world
+        size = restore.snapshot.size
         restore.step += 1
         world.points.tell("restore_goes_on", restore.guest, restore.step / STEPS)
         if not self._pbs.answering:
@@ -207,7 +211,8 @@ class Restores:
             self._fail(restore, "restore failed: Data blob has wrong CRC checksum.")
             return
         seconds = (world.timeline.now - restore.began) / SECOND
-        percent, done = 100 * restore.step // STEPS, size * restore.step // STEPS
+        percent = 100 * restore.step // STEPS
+        done = size * restore.step // STEPS
         if restore.guest.kind == "vm":
             restore.task.log.append(
                 f"progress {percent}% (read {done} bytes, zeroes = 20% ({done // 5} bytes), duration {seconds:.0f} sec)"
@@ -235,7 +240,9 @@ class Restores:
 
     def _write(self, restore: Restore) -> None:
         """Write the backup's configuration with the request's options and the new disk."""
-        world, guest, snapshot = self._world, restore.guest, restore.snapshot
+        world = self._world
+        guest = restore.guest
+        snapshot = restore.snapshot
         unique = restore.options.get("unique") == "1"
         config = dict(snapshot.config)
         config.pop("lock", None)
@@ -271,7 +278,8 @@ class Restores:
             config |= {f"unused{index}": name for index, name in enumerate(sorted(set(found) - named))}
         else:
             restore.task.log.append("merging backed-up and given configuration..")
-        guest.config, guest.content = config, snapshot.content
+        guest.config = config
+        guest.content = snapshot.content
         guest.name = config.get("name") or config.get("hostname") or guest.name
         system = snapshot.system or guest.spec
         guest.spec = replace(
@@ -292,7 +300,8 @@ class Restores:
 
     def _fail(self, restore: Restore, why: str, *, begun: bool = True) -> None:
         """End the restore with an error, and remove the lock. ``begun``: whether it read any of the backup's disks."""
-        task, guest = restore.task, restore.guest
+        task = restore.task
+        guest = restore.guest
         task.log.append(why)
         if not guest.content:  # else a live restore has written the configuration, and the disks stay with it
             for volume in restore.volumes.values():
@@ -329,7 +338,8 @@ class Restores:
         restore.stopped = True
         self._running.pop(restore.task.upid, None)
         self._world.close_task(restore.task, status)
-        node, by = restore.node, restore.by
+        node = restore.node
+        by = restore.by
         self._world.log(node, by[0], f"<{restore.task.user}> end task {restore.task.upid} {status}", by[1])
         self._world.truth("restore_ends", {"vmid": restore.guest.vmid, "status": status})
 
@@ -356,7 +366,9 @@ class Restores:
         self, guest: Guest, user: str, *, purge: bool = False, unreferenced: bool = False, skip_lock: bool = False
     ) -> str:
         """Destroy the guest and its disks; return the task's UPID. Raises Refused with PVE's words."""
-        world, node, what = self._world, self._world.nodes[guest.config_node], _what(guest)
+        world = self._world
+        node = self._world.nodes[guest.config_node]
+        what = _what(guest)
         if not world.quorate(node):
             raise Refused("cluster not ready - no quorum?")
         config = config_of(world, guest)

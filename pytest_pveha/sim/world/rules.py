@@ -13,7 +13,8 @@ from itertools import combinations
 
 from pytest_pveha.sim.world.model import Facts
 
-NODE, RESOURCE = "node-affinity", "resource-affinity"
+NODE = "node-affinity"
+RESOURCE = "resource-affinity"
 _OUTSIDE = -1
 """Priority of the nodes that a non-strict rule doesn't name."""
 
@@ -141,7 +142,8 @@ def problems(rules: Mapping[str, Facts], nodes: Iterable[str]) -> Problems:
             texts.append(text)
 
     by_node = _of_kind(rules, NODE)
-    positive, negative = _of_kind(rules, RESOURCE, "positive"), _of_kind(rules, RESOURCE, "negative")
+    positive = _of_kind(rules, RESOURCE, "positive")
+    negative = _of_kind(rules, RESOURCE, "negative")
     for name in _of_kind(rules, NODE, "negative"):
         avoided = priorities(rules[name]["nodes"])
         if len(avoided) >= count:

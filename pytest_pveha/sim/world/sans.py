@@ -67,7 +67,10 @@ class San:
         gives_up: Callable[[Node], None],
         first_disk: int,
     ) -> None:
-        self._world, self._spec, self._changed, self._gives_up = world, spec, changed, gives_up
+        self._world = world
+        self._spec = spec
+        self._changed = changed
+        self._gives_up = gives_up
         self._first_disk = first_disk
         self._rng = world.rng(f"san {spec.name}")
         self._paths: dict[str, list[SanPath]] = {}

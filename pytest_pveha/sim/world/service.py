@@ -28,7 +28,9 @@ def fenced_count(services: Mapping[str, Facts], node: str) -> int:
 
 def used_nodes(service: Facts, online: Container[str]) -> tuple[str | None, str | None]:
     """Return the online nodes that a service puts load on: its own, and the target of its move."""
-    state, node, target = service["state"], service["node"], service.get("target")
+    state = service["state"]
+    node = service["node"]
+    target = service.get("target")
     if state in ("stopped", "request_start"):
         return None, None
     here = node if state != "request_start_balance" and node in online else None

@@ -104,7 +104,8 @@ class Storage:
 
     def drag(self, seconds: float) -> None:
         """Make writes that many seconds slower; 0: as usual."""
-        now, last = self._world.timeline.now, self.drags[-1] if self.drags else (0, 0, 0.0)
+        now = self._world.timeline.now
+        last = self.drags[-1] if self.drags else (0, 0, 0.0)
         if (last[2] if last[1] is None else 0.0) == seconds:
             return
         if last[1] is None:
@@ -204,7 +205,8 @@ class Storages:
 
     def serving_node(self, storage: Storage) -> Node | None:
         """Return the node that has the address of the storage's server; None if that is another machine."""
-        network, server = self._world.network, storage.spec.server
+        network = self._world.network
+        server = storage.spec.server
         nodes = self._world.nodes.values()
         return next((node for node in nodes if server in (network.management(node), *network.addresses(node))), None)
 
@@ -235,7 +237,9 @@ class Storages:
             return True
         if storage.san is not None:
             return node.running and storage.san.flows(node)
-        network, address, port = self._world.network, storage.spec.server, PORTS[storage.kind]
+        network = self._world.network
+        address = storage.spec.server
+        port = PORTS[storage.kind]
         server = self.serving_node(storage)
         if server is not None and server is not node:
             mine = f"{address.rpartition('.')[0]}.{10 + node.nodeid}"
@@ -277,7 +281,8 @@ class Storages:
 
     def cut_off(self, storage: Storage, nodes: set[str]) -> None:
         """Let the writes of these nodes' guests to a storage on Ceph hang, and those of the other nodes go on."""
-        before, storage.cut_off = storage.cut_off, nodes
+        before = storage.cut_off
+        storage.cut_off = nodes
         for name in sorted(before - nodes):
             for guest in self._on(storage, self._world.nodes[name]):
                 self._close(self._stalls, guest)
@@ -327,7 +332,9 @@ class Storages:
             return 0.0
         if storage.kind == "iscsi":
             return self._rng.uniform(*_LOGIN)
-        away, again, step = (self._world.timeline.now - self._silent[path]) / SECOND, _RTO, _RTO
+        away = (self._world.timeline.now - self._silent[path]) / SECOND
+        again = _RTO
+        step = _RTO
         while again <= away:
             step *= 2
             again += step
@@ -337,7 +344,8 @@ class Storages:
         if path in self._unheard or path not in self._silent:
             return
         del self._silent[path]
-        storage, node = self._named[path[0]], self._world.nodes[path[1]]
+        storage = self._named[path[0]]
+        node = self._world.nodes[path[1]]
         self._waits[path][-1].until = self._world.timeline.now
         self._world.points.tell("storage_back", storage, node)
         for guest in self._on(storage, node):

@@ -181,7 +181,8 @@ class Systemd:
         service = Unit(f"{name}.service", UnitFile(description, tuple(command)), transient=True, collected=collected)
         file = UnitFile(description, (), seconds, accuracy, service.name)
         timer = Unit(f"{name}.timer", file, transient=True)
-        loaded[service.name], loaded[timer.name] = service, timer
+        loaded[service.name] = service
+        loaded[timer.name] = timer
         self._wait(node, timer)
 
     def start(self, node: Node, name: str) -> Condition:
@@ -298,14 +299,17 @@ class Systemd:
         if unit is None:
             raise UnitTrouble(f"Failed to reset failed state of unit {name}: Unit {name} not loaded.")
         if unit.active == "failed":
-            unit.active, unit.sub = "inactive", "dead"
+            unit.active = "inactive"
+            unit.sub = "dead"
             self._collect(node, unit)
 
     # timers and services
 
     def _wait(self, node: Node, timer: Unit) -> None:
         now = self._world.timeline.now
-        timer.active, timer.sub, timer.since = "active", "waiting", now
+        timer.active = "active"
+        timer.sub = "waiting"
+        timer.since = now
         timer.due = now + round(timer.file.seconds * SECOND)
         late = self._rng.uniform(0.0, timer.file.accuracy)
         self._world.truth("timer", {"node": node.name, "unit": timer.name, "what": "armed"})
@@ -314,7 +318,9 @@ class Systemd:
             timer.event = self._world.on(node, timer.file.seconds + late, lambda: self._elapse(node, timer), what)
 
     def _elapse(self, node: Node, timer: Unit) -> None:
-        timer.fired, timer.sub, timer.due = self._world.timeline.now, "elapsed", 0
+        timer.fired = self._world.timeline.now
+        timer.sub = "elapsed"
+        timer.due = 0
         timer.event = None
         self._world.truth("timer", {"node": node.name, "unit": timer.name, "what": "fired"})
         try:
@@ -364,7 +370,8 @@ class Systemd:
                 loaded.pop(unit.name, None)
             return
         stem = unit.name.rpartition(".")[0]
-        timer, service = loaded.get(f"{stem}.timer"), loaded.get(f"{stem}.service")
+        timer = loaded.get(f"{stem}.timer")
+        service = loaded.get(f"{stem}.service")
         if timer is not None and timer.sub != "waiting":
             del loaded[timer.name]
             timer = None

@@ -53,7 +53,8 @@ class Asked:
     def count(self, now: int) -> None:
         if not self.was_handed_on:
             self.pause = max(self.pause, (now - self.last) / SECOND)
-        self.tries, self.last = self.tries + 1, now
+        self.tries = self.tries + 1
+        self.last = now
 
 
 @dataclass(slots=True)
@@ -161,9 +162,11 @@ class Traffic:
 
     def settle(self) -> None:
         """Bring averages and counters up to now."""
-        now, nodes = self._world.timeline.now, self._world.nodes.values()
+        now = self._world.timeline.now
+        nodes = self._world.nodes.values()
         kept = (1 - 1 / SAMPLES) ** (self.pongs() - self.pongs(self._settled))
-        seconds, self._settled = (now - self._settled) / SECOND, now
+        seconds = (now - self._settled) / SECOND
+        self._settled = now
         if not self._raised and not any(kernel.filters or kernel.streams for kernel in self.kernels.values()):
             return
         for node in nodes:
@@ -174,7 +177,8 @@ class Traffic:
                 kernel.received[port] = kernel.received.get(port, 0.0) + rate * 1e6 / 8 * seconds
             for other in nodes:
                 for link in range(self._world.spec.links) if other is not node else ():
-                    key, delay = (node.name, other.name, link), self.round_trip(node, other, link)
+                    key = (node.name, other.name, link)
+                    delay = self.round_trip(node, other, link)
                     self._raised[key] = self._raised.get(key, 0.0) * kept + delay * (1 - kept)
 
     def changed(self, node: Node) -> None:
@@ -248,6 +252,7 @@ class Traffic:
         return (netem.delay_ms if netem else 0.0) + queued
 
     def _netem(self, node: Node, other: Node, link: int) -> Netem | None:
-        kernel, flow = self.kernels[node.name], (self._network.address(other, link), _PORT + link)
+        kernel = self.kernels[node.name]
+        flow = (self._network.address(other, link), _PORT + link)
         device = next((one.device for one in kernel.filters if (one.address, one.port) == flow), "")
         return kernel.devices.get(device) if device and self._world.points.ask("filters_reached", True, node) else None

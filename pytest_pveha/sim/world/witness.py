@@ -63,7 +63,9 @@ class TruthRecorder:
 
     def begin(self, defects: Iterable[Facts], units: Sequence[str], ceph: Ceph | None) -> None:
         """Record the site as it begins, and watch it from now on. ``units`` are those that each node runs."""
-        world, self._units, self._ceph = self._world, units, ceph
+        world = self._world
+        self._units = units
+        self._ceph = ceph
         guests = {
             guest.sid: {"boot_seconds": guest.spec.boot_seconds, "ports": guest.spec.probes}
             for guest in world.guests.values()
@@ -91,7 +93,8 @@ class TruthRecorder:
     @contextmanager
     def obeying(self) -> Iterator[None]:
         """Ascribe to ``US`` what happens in the context."""
-        outer, self._obeying = self._obeying, True
+        outer = self._obeying
+        self._obeying = True
         try:
             yield
         finally:
@@ -123,7 +126,8 @@ class TruthRecorder:
         """Record that the present defect has changed that answer about these things."""
         named = [thing for thing in about if isinstance(thing, Guest | Node | Storage)]
         subjects = [thing.sid if isinstance(thing, Guest) else thing.name for thing in named]
-        key, now = (self.actor, point, *subjects), self._world.timeline.now
+        key = (self.actor, point, *subjects)
+        now = self._world.timeline.now
         if now - self._changed_answers.get(key, -_REPEATS) >= _REPEATS:
             self._changed_answers[key] = now
             self._say("defect_acts", {"point": point, "about": subjects})
@@ -186,7 +190,8 @@ class TruthRecorder:
         self._compare_requests()
 
     def _compare_settings(self) -> None:
-        old, new = self._settings, settings_of(self._world, self._ceph)
+        old = self._settings
+        new = settings_of(self._world, self._ceph)
         self._settings = new
         if old != new:
             for name in sorted(old.keys() | new.keys()):

@@ -82,7 +82,8 @@ class Workers:
         self.go_on()
 
     def _attend(self, sid: str, service: Facts) -> None:
-        uid, state = service["uid"], service["state"]
+        uid = service["uid"]
+        state = service["state"]
         if sid in self._running or state in ("recovery", "freeze", "request_start", "fence"):
             return
         if uid in self.results and state != "stopped":
@@ -140,7 +141,8 @@ class Workers:
             self._move(task)
 
     def _start(self, task: _Task) -> None:
-        worker, guest = self._world.new_pid(self._node), self._world.guest_of(task.sid)
+        worker = self._world.new_pid(self._node)
+        guest = self._world.guest_of(task.sid)
         if self._node.name in guest.processes:
             self._ended(task, 0)
             return
@@ -156,7 +158,8 @@ class Workers:
         self._shut_down(task, lambda good: self._ended(task, 0 if good else 1))
 
     def _shut_down(self, task: _Task, then: Callable[[bool], None]) -> None:
-        worker, guest = self._world.new_pid(self._node), self._world.guest_of(task.sid)
+        worker = self._world.new_pid(self._node)
+        guest = self._world.guest_of(task.sid)
         if self._node.name not in guest.processes:
             then(True)
             return
@@ -168,14 +171,16 @@ class Workers:
             self._say(f"service status {task.sid} stopped" if good else failed, worker)
             then(good)
 
-        acts, by = self._world.guest_acts, (_IDENT, worker)
+        acts = self._world.guest_acts
+        by = (_IDENT, worker)
         if task.timeout:
             acts.shut_down(guest, self._node, _USER, ended, by, task.timeout)
         else:
             acts.stop(guest, self._node, _USER, ended, by)
 
     def _move(self, task: _Task) -> None:
-        worker, guest = self._world.new_pid(self._node), self._world.guest_of(task.sid)
+        worker = self._world.new_pid(self._node)
+        guest = self._world.guest_of(task.sid)
 
         def ended(good: bool) -> None:
             if not good:

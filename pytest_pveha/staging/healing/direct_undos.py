@@ -83,7 +83,8 @@ _OF_POWER: dict[str, Callable[[str], Fault]] = {
 
 def _try(undo: DirectUndo, observer: Observer) -> Answer:
     """Carry out the undo once, and answer whether the site now shows the earlier state."""
-    site, target = observer.site, undo.target
+    site = observer.site
+    target = undo.target
     try:
         if undo.what in _OF_POWER:
             fault = _OF_POWER[undo.what](target)

@@ -31,7 +31,8 @@ ONBOOT_DELAY = 300.0
 SHUTDOWNS = 5
 """How often a guest is asked to shut down: it may ignore that while it boots. Then it is left running."""
 
-SOON, AFTER_ERROR = 5.0, 20.0
+SOON = 5.0
+AFTER_ERROR = 20.0
 """Seconds between two looks at a returned node during a test; the second if it didn't respond."""
 
 
@@ -40,7 +41,9 @@ class GuestsWithoutHa:
 
     def __init__(self, observer: Observer, found: Snapshot) -> None:
         """``found`` is the state to restore. Nodes that have returned before now need nothing."""
-        self._observer, self._found, self._clock = observer, found, observer.site.clock
+        self._observer = observer
+        self._found = found
+        self._clock = observer.site.clock
         self._guests: dict[str, Placement] = {}
         """Guest without HA → the node and state to restore. ``follow_people`` fills it."""
         self.nodes: list[str] = []
@@ -94,7 +97,8 @@ class GuestsWithoutHa:
 
         Those are the members of the inventory's services, and all guests while one of its services or guests is down.
         """
-        site, answers = self._observer.site, self._observer.guest_answers
+        site = self._observer.site
+        answers = self._observer.guest_answers
         running = [guest for guest in site.guests if Placement.of(self._found.guests.get(guest.sid)).state == "running"]
         if any(map(answers.silent, [*running, *(service.address for service in site.services)])):
             return frozenset(self._guests)
@@ -114,7 +118,8 @@ class GuestsWithoutHa:
         now = {sid: Placement(state, node) for sid, state in self._observer.site.cluster.guests_on(node).items()}
         self.repairs.look(replace(self._found, guests={sid: str(place) for sid, place in now.items()}))
         self._left_running.difference_update(now)
-        differences, request_count = [], 0
+        differences = []
+        request_count = 0
         for sid, was in self._differing(node, now):
             was_running = was.state == "running"
             must_wait = self._was_just_asked(sid) or request_count == MAX_WORKERS or (was_running and sid in held)

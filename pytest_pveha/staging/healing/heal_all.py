@@ -159,7 +159,8 @@ def _connected(declared: InventoryFile) -> Iterator[Site | None]:
             if embedded is None:
                 yield None
                 return
-            declared, clock = embedded.inventory, connections.enter_context(closing(embedded.clock()))
+            declared = embedded.inventory
+            clock = connections.enter_context(closing(embedded.clock()))
         yield connections.enter_context(closing(connect(declared, clock)))
 
 

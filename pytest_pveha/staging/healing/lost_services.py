@@ -43,7 +43,8 @@ def require_services_back(observer: Observer, *, accept: bool = False) -> None:
 
 def _why_not_back(observer: Observer, loss: OfferLine) -> str:
     """Return what the guest still lacks; empty if it was seen to offer that again, or has been deleted."""
-    sid, lost = loss.guest, loss.lost or Services()
+    sid = loss.guest
+    lost = loss.lost or Services()
     missing = listed(lost.missing)
     unseen = f"{sid} still lacks {missing} since our restart, as far as we know"
     try:

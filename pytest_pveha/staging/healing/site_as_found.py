@@ -74,7 +74,9 @@ UNMANAGED = ("ignored", "disabled")
 
 AS_FOUND = "the cluster is as it was found"
 """The name of the condition that ends healing."""
-PAUSE, TWENTIETH, SELDOM = 5.0, 20, 30.0
+PAUSE = 5.0
+TWENTIETH = 20
+SELDOM = 30.0
 """Seconds between two looks at the site; later a twentieth of the wait so far, at most half a minute. Ceph's recovery
 may take an hour, and no measurement depends on these looks."""
 
@@ -116,7 +118,8 @@ def heal_site(
     """
     clock = observer.site.clock
     requests: dict[str, _LastRequest] = {}
-    search, repairs = _LeftoverSearch(observer, found), Repairs(observer)
+    search = _LeftoverSearch(observer, found)
+    repairs = Repairs(observer)
     unmanaged = without_ha or GuestsWithoutHa(observer, found)
 
     def ask(observer: Observer) -> Answer:
@@ -275,7 +278,8 @@ def _request_repairs(
     Guests that didn't run are never started, but move home: HA takes stopped services off a lost node, too
     (pve-ha-manager, Manager.pm, next_state_stopped). Guests that other people changed stay as they are.
     """
-    site, found = observer.site, meant.site
+    site = observer.site
+    found = meant.site
     mono = site.clock.now().mono
     obstacles = _Obstacles(observer)
     reasons_to_wait = set()

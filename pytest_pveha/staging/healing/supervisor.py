@@ -46,7 +46,8 @@ class Supervisor:
         environment["PYTHONPATH"] = os.pathsep.join(path for path in sys.path if path)
         # the supervisor runs in /, where a relative path would lead elsewhere
         environment["PVEHA_STATE"] = str(state_home(os.environ))
-        self._log, self._ready = run_dir / LOG, False
+        self._log = run_dir / LOG
+        self._ready = False
         with private_file(self._log) as log, _sigterm_blocked():
             self._channel, child_end = socket.socketpair()
             try:

@@ -20,7 +20,8 @@ def begin(site: Site, dead_men: DeadMen, row: GuestRow, target: str) -> None:
 
     If it doesn't run there afterwards, the script moves it back and starts it on its old node.
     """
-    number, name = GuestId.of(row.sid).number, _name(row.sid)
+    number = GuestId.of(row.sid).number
+    name = _name(row.sid)
     path_on_target = f"/nodes/{target}/lxc/{number}"
     status = quote("pvesh", "get", f"{path_on_target}/status/current", "--output-format=json")
     lines = (
@@ -33,7 +34,9 @@ def begin(site: Site, dead_men: DeadMen, row: GuestRow, target: str) -> None:
         quote("pvesh", "create", f"{path_on_target}/migrate", f"--target={row.node}"),
         one_of(piped(quote("pct", "status", number), quote("grep", "-q", "running")), quote("pct", "start", number)),
     )
-    node, script, deadline = site.nodes[row.node], f"{dead_men.base_path(name)}.sh", site.clock.deadline(ACT)
+    node = site.nodes[row.node]
+    script = f"{dead_men.base_path(name)}.sh"
+    deadline = site.clock.deadline(ACT)
     node.disk.write(script, "\n".join(("#!/bin/sh", *lines, "")), deadline)
     transcript.expect_migration(number)
     node.units.arm(dead_men.tag(name), 1, script, deadline)
@@ -41,7 +44,8 @@ def begin(site: Site, dead_men: DeadMen, row: GuestRow, target: str) -> None:
 
 def is_under_way(site: Site, dead_men: DeadMen, sid: str) -> bool:
     """Return whether a live node is moving that container. Its transient units vanish when it is done."""
-    units, online = f"{dead_men.tag(_name(sid))}.*", site.nodes.named(site.cluster.online_nodes())
+    units = f"{dead_men.tag(_name(sid))}.*"
+    online = site.nodes.named(site.cluster.online_nodes())
     return any(online.answering(lambda node: node.units.listed(units)).values())
 
 

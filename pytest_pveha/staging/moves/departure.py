@@ -46,7 +46,8 @@ def depart(guarded_moves: GuardedMoves, evacuation: Evacuation, may_go: Callable
     Raises:
         PreflightRefused: a guest couldn't leave or was harmed. What was done so far is among the open changes.
     """
-    node, observer = evacuation.node, guarded_moves.changes.observer
+    node = evacuation.node
+    observer = guarded_moves.changes.observer
 
     def require(trouble: MoveTrouble) -> None:
         if trouble.not_shut_down and not trouble.danger:
@@ -85,7 +86,8 @@ def _not_shut_down(evacuation: Evacuation, errors: Mapping[str, str]) -> Preflig
 def _make_room(guarded_moves: GuardedMoves, evacuation: Evacuation, may_go: Callable[[], None]) -> MoveTrouble:
     """Shut down the guests whose memory the targets need, and wait until the cluster's figures show that."""
     observer = guarded_moves.changes.observer
-    rows, guests = observer.site.cluster.guests(), []
+    rows = observer.site.cluster.guests()
+    guests = []
     for sid, node in evacuation.elsewhere.items():
         if sid in rows and observer.site.cluster.guests_on(node).get(sid) == "running":
             guests.append(guarded_moves.prepare(rows[sid], node))
@@ -110,7 +112,8 @@ def _shut_down_in_order(
 def _prepare_running(guarded_moves: GuardedMoves, evacuation: Evacuation, targets: dict[str, str]) -> list[PlannedMove]:
     """Plan the move to its target for each of these guests that still runs on the node."""
     cluster = guarded_moves.changes.observer.site.cluster
-    rows, states = cluster.guests(), cluster.guests_on(evacuation.node)
+    rows = cluster.guests()
+    states = cluster.guests_on(evacuation.node)
     # guests that must move together form a group, named after its first member
     group_of_guest = {}
     for group in evacuation.together:

@@ -12,7 +12,8 @@ class DowntimeLimit:
     """Counts each guest's seconds against those in the plan. A guest that the plan doesn't shut down has none."""
 
     def __init__(self, clock: Clock, announced: Mapping[str, float]) -> None:
-        self._clock, self._left = clock, dict(announced)
+        self._clock = clock
+        self._left = dict(announced)
         self._down_since: dict[str, float] = {}
 
     def allows(self, sids: Collection[str]) -> float:

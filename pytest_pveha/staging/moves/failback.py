@@ -15,7 +15,8 @@ from pytest_pveha.staging.moves.open_changes import OpenChanges
 
 def barred_from_home(changes: OpenChanges, home: str) -> dict[str, str]:
     """Return the moved guests that must stay away because their home may have older software, with the reasons."""
-    observer, away = changes.observer, _away_from(changes, home)
+    observer = changes.observer
+    away = _away_from(changes, home)
     reasons: dict[str, str] = {}
     for node in sorted({*away.values()}):
         try:

@@ -50,8 +50,11 @@ class FirstArp:
     """
 
     def __init__(self, observer: Observer, sid: str, node: str, name: str = "", *, times_boot: bool = False) -> None:
-        self._observer, self._clock, self._times_boot = observer, observer.site.clock, times_boot
-        self._sid, self._node = sid, observer.site.nodes[node]
+        self._observer = observer
+        self._clock = observer.site.clock
+        self._times_boot = times_boot
+        self._sid = sid
+        self._node = observer.site.nodes[node]
         self._since = self._clock.now().mono
         self._name = name or f"pveha-arp-{sid}-{self._since}"
 
@@ -85,7 +88,8 @@ class FirstArp:
         if not report.values:
             return no("it has sent none")
         if self._times_boot:
-            age, what = round(report.number("age") * SECOND), f"responds/{self._sid}"
+            age = round(report.number("age") * SECOND)
+            what = f"responds/{self._sid}"
             Seen(what, None, "no", self._since, self._since, "move").write_to(self._observer.write)
             Seen(what, "no", "yes", asked - age, self._clock.now().mono - age, "move").write_to(self._observer.write)
         return yes(f"it has the address {report.word('address')}")
@@ -130,7 +134,8 @@ def _listener(observer: Observer, sid: str) -> tuple[FirstArp, Deadline] | None:
 
     If the first program has ended or is on another node, a new one waits for any later packet.
     """
-    line, clock = observer.open_offers[sid], observer.site.clock
+    line = observer.open_offers[sid]
+    clock = observer.site.clock
     running = running_again(observer, line)
     if running is None:
         return None

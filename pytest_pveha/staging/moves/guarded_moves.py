@@ -26,7 +26,8 @@ from pytest_pveha.terms.finding import Finding, in_words
 from pytest_pveha.terms.identity import one_way
 from pytest_pveha.terms.move_harm import AUDIT, CRASHED, UNSEEN
 
-FIRST_SETTLES, SETTLES = 20.0, 10.0
+FIRST_SETTLES = 20.0
+SETTLES = 10.0
 """Seconds for which the first production guest of a route must work on its new node, and any other guest."""
 
 _Ends = dict[str, routes.Software]
@@ -93,8 +94,10 @@ class GuardedMoves:
     """
 
     def __init__(self, changes: OpenChanges, rtos: Mapping[str, float]) -> None:
-        self.changes, self._rtos = changes, rtos
-        self._observer, self._site = changes.observer, changes.observer.site
+        self.changes = changes
+        self._rtos = rtos
+        self._observer = changes.observer
+        self._site = changes.observer.site
         self.harm: list[Finding] = []
         """All that guests have suffered in this run."""
         self.shaken: list[Finding] = []
@@ -189,7 +192,8 @@ class GuardedMoves:
         while waiting and not trouble.danger and not (leaving and trouble.failed):
             may_go()
             if self.shaken:
-                at_once, trouble.unseen = 1, await_calm(self._observer)
+                at_once = 1
+                trouble.unseen = await_calm(self._observer)
                 if trouble.unseen:
                     break
             arrived = [watch.move for watch in watches if watch.responds and watch.is_on_target]
@@ -418,7 +422,8 @@ class GuardedMoves:
 
     def _note_outcome(self, journey: _Journey) -> None:
         """Put the guests that didn't arrive or can't be seen into the journey's trouble, and conclude the others."""
-        mover, trouble = journey.mover, journey.trouble
+        mover = journey.mover
+        trouble = journey.trouble
         trouble.failed |= mover.failed
         trouble.not_shut_down |= mover.not_shut_down
         # if a request got no answer, we don't know where the guest is, so no other may follow
@@ -439,7 +444,8 @@ class GuardedMoves:
 
         A production guest that is well again stays watched for the rest of the run.
         """
-        move, changes = watch.move, self.changes
+        move = watch.move
+        changes = self.changes
         self.last_arrival = max(self.last_arrival, watch.first_good)
         silences = changes.of(Silent, move.sid)
         ended_silences = silences
@@ -456,7 +462,8 @@ class GuardedMoves:
 
     def _check_guests(self, journey: _Journey) -> None:
         """Check each guest once. Record new harm, and send a harmed production guest back with its group."""
-        mover, trouble = journey.mover, journey.trouble
+        mover = journey.mover
+        trouble = journey.trouble
         rows = self._site.cluster.guests()
         watches = journey.current_watches
         # a guest that restarts may be the router or database of others, so their silence isn't judged meanwhile
@@ -496,7 +503,8 @@ class GuardedMoves:
 
     def _open_outage(self, watch: MoveWatch) -> None:
         """Record that the harmed guest is down, and silent if it had probes, so that the undo brings it back."""
-        move, since = watch.move, watch.last_good
+        move = watch.move
+        since = watch.last_good
         with self.changes.undoing():
             self.changes.open(Stopped(move.sid, move.source, since, move.startup))
             if move.liveness.ways:

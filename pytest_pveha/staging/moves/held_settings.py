@@ -16,8 +16,12 @@ from pytest_pveha.terms.guest_id import GuestId
 WRITE = 60.0
 """Seconds for one ``pvesh set``: as long as Proxmox lets a change hold the cluster's lock."""
 
-_REBALANCING_ON, _REBALANCING_OFF = "ha-auto-rebalance=1", "ha-auto-rebalance=0"
-_RESOURCE, _GROUP, _OPTIONS, _NODES = "/cluster/ha/resources/", "/cluster/ha/groups/", "/cluster/options", "/nodes/"
+_REBALANCING_ON = "ha-auto-rebalance=1"
+_REBALANCING_OFF = "ha-auto-rebalance=0"
+_RESOURCE = "/cluster/ha/resources/"
+_GROUP = "/cluster/ha/groups/"
+_OPTIONS = "/cluster/options"
+_NODES = "/nodes/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +96,8 @@ class Held:
 
 def to_hold(site: Site, evacuation: Evacuation) -> tuple[Held, ...]:
     """Return the settings to change while the node is empty: failback, HA state, onboot and rebalancing. Only reads."""
-    node, rules = evacuation.node, site.cluster.ha_rules()
+    node = evacuation.node
+    rules = site.cluster.ha_rules()
     settings = []
     for path, key, during in dict.fromkeys(_values_while_empty(site, rules, evacuation)):
         before = site.cluster.setting(path, key)
@@ -161,7 +166,8 @@ def _present_forms(site: Site, setting: Held) -> list[Held]:
     """
     if not setting.path.startswith((_RESOURCE, _GROUP)):
         return [setting]
-    rules, name = site.cluster.ha_rules(), setting.path.rpartition("/")[2]
+    rules = site.cluster.ha_rules()
+    name = setting.path.rpartition("/")[2]
     if name in {*rules.resources, *(rules.groups or ())}:
         return [setting]
     if not setting.path.startswith(_GROUP) or rules.groups is not None:  # it was deleted, not turned into a rule

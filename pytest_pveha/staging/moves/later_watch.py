@@ -92,7 +92,8 @@ class LaterWatch:
     """The production guests that have worked since their last move or start."""
 
     def __init__(self, observer: Observer) -> None:
-        self._observer, self._site = observer, observer.site
+        self._observer = observer
+        self._site = observer.site
         self._guests: dict[str, _Guest] = {}
 
     def add(self, watch: MoveWatch, boot_limit: float) -> None:
@@ -120,7 +121,8 @@ class LaterWatch:
             emptied: a node that mustn't be the only one to miss a guest, because its own network may be broken.
             excused: a fault may have hit production since the last time. Its test judges what came of that.
         """
-        result, began = Round(), self._now
+        result = Round()
+        began = self._now
         waiting = [sid for sid, guest in self._guests.items() if excused or began - guest.last_good >= older_than]
 
         def all_decided(_: Observer) -> Answer:

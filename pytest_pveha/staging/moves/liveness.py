@@ -28,7 +28,8 @@ ADDRESSES = 4
 ECHO = 1.5
 """Seconds for the runner's ping."""
 
-BUSY_WRITES, BUSY_SECONDS = 100, 60.0
+BUSY_WRITES = 100
+BUSY_SECONDS = 60.0
 """A VM is at work if it makes so many write requests in so many seconds. A frozen one makes none, an idle one few."""
 
 AT_WORK = "it keeps writing to its disks, so it may be installing updates. Let it finish"
@@ -63,7 +64,8 @@ class DiskActivity:
     """Tells a silent VM that is still at work from a frozen one. Use a new one for each silence."""
 
     def __init__(self, observer: Observer, sid: str) -> None:
-        self._observer, self._sid = observer, sid
+        self._observer = observer
+        self._sid = sid
         self._writes: int | None = None
         self._next_look: Deadline | None = None
         self.is_at_work = False
@@ -101,7 +103,8 @@ def unseen(observer: Observer, evacuations: Iterable[Evacuation]) -> Iterator[st
     for evacuation in evacuations:
         for sid, target in evacuation.moves.items():
             routes[sid] = evacuation.node, target
-    without_probe, by_agent_only = [], []
+    without_probe = []
+    by_agent_only = []
     for sid, probes in in_parallel(sorted(routes), lambda sid: learn(observer, sid, *routes[sid])).items():
         if not probes.ways:
             without_probe.append(sid)
@@ -183,7 +186,8 @@ def _echoes(observer: Observer, sid: str, address: str, known: Collection[str], 
 
 def _addresses(observer: Observer, sid: str) -> list[str]:
     """Return the addresses of the guest's NICs, as configured and as the guest reports them. IPv6 only without IPv4."""
-    site, own_addresses = observer.site, set[str]()
+    site = observer.site
+    own_addresses = set[str]()
 
     def read() -> bool:
         if (row := site.cluster.guests().get(sid)) is None:

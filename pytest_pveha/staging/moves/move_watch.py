@@ -32,7 +32,8 @@ _LASTING = ChangeKind.DOWN | ChangeKind.PAUSED
 _LONGEST_MIGRATION = 3600.0
 """Seconds before the watch in which we look for the start of a migration that was still under way."""
 
-SLACK, DRIFT = 3.0, 0.001
+SLACK = 3.0
+DRIFT = 0.001
 """Seconds, and the share of its age, by which a process may look younger than it is."""
 
 
@@ -50,11 +51,16 @@ class MoveWatch:
         self, observer: Observer, move: PlannedMove, settles: float, boots: float | None, reboots: float = SILENCE
     ) -> None:
         site = observer.site
-        self._observer, self._site, self._clock = observer, site, site.clock
+        self._observer = observer
+        self._site = site
+        self._clock = site.clock
         # seconds for which it must respond, and in which it must boot (None if it keeps running)
-        self.move, self._settle_seconds, self._boot_seconds = move, settles, boots
+        self.move = move
+        self._settle_seconds = settles
+        self._boot_seconds = boots
         # seconds for which a reboot, snapshot or backup may explain a silence
-        self._excused_seconds, self._has_worked = reboots, False
+        self._excused_seconds = reboots
+        self._has_worked = False
         self._began = site.clock.now().utc / SECOND
         self.works = False
         """Whether it was seen to work where it has stayed."""
@@ -129,7 +135,8 @@ class MoveWatch:
             return
         if self.theirs or self.harm or not self._is_look_due():
             return
-        self._next_look, self._is_agent_busy = self._clock.deadline(SELDOM), False
+        self._next_look = self._clock.deadline(SELDOM)
+        self._is_agent_busy = False
         try:
             asked = self._clock.now()
             state = self._check_process(row)
@@ -139,7 +146,8 @@ class MoveWatch:
                     row, asked, state, moving=moving, may_wait=others_restart and self._boot_seconds is None
                 )
         except AgentBusy:  # it must respond once Proxmox's work is over, and its probe limits that wait
-            self.works, self._is_agent_busy = False, True
+            self.works = False
+            self._is_agent_busy = True
         except SiteError as error:
             if not moving and self._is_overdue():
                 self.unseen = f"we can't tell whether {row.sid} works on {row.node}: {error}"

@@ -70,7 +70,9 @@ class Mover:
     """Takes each guest's next step. It decides by the site's present state, so it can continue a killed run's work."""
 
     def __init__(self, observer: Observer, dead_men: DeadMen, goals: Mapping[str, Goal]) -> None:
-        self._observer, self._cluster, self._clock = observer, observer.site.cluster, observer.site.clock
+        self._observer = observer
+        self._cluster = observer.site.cluster
+        self._clock = observer.site.clock
         self._dead_men = dead_men
         self.goals = dict(goals)
         """The guests that have neither arrived nor failed."""
@@ -142,7 +144,8 @@ class Mover:
         self._tasks = None
         # the VMIDs that are being started, stopped or migrated
         busy = {task.id for task in self._cluster.running_tasks() if task_type(task.type).begun == "also by HA"}
-        rows, wanted = self._cluster.guests(), self._cluster.wanted()
+        rows = self._cluster.guests()
+        wanted = self._cluster.wanted()
         for sid, goal in list(self.goals.items()):
             is_meant_for_ha = wanted.get(sid, "ignored") != "ignored"
             if (row := rows.get(sid)) is None:  # somebody has removed it
@@ -285,7 +288,9 @@ class Mover:
 
     def _send(self, row: GuestRow, step: str, target: str) -> None:
         """Send the request for that step to the site, without waiting for its effect."""
-        sid, cluster, deadline = row.sid, self._cluster, self._clock.deadline(READ)
+        sid = row.sid
+        cluster = self._cluster
+        deadline = self._clock.deadline(READ)
         match step:
             case "is moved by HA":
                 self._observer.closed_by_rule.discard((sid, target))  # the rule may have changed

@@ -30,7 +30,9 @@ class OpenChanges:
         supervised: Callable[[], None] = lambda: None,
     ) -> None:
         # ``supervised`` raises unless somebody would heal the site if this process died
-        self.observer, self.dead_men, self._require_supervisor = observer, dead_men, supervised
+        self.observer = observer
+        self.dead_men = dead_men
+        self._require_supervisor = supervised
         self.timers = Timers(observer, dead_men, left)
         self._open = {name_of(change): change for change in left}
         """The changes to undo, by name; at first those that a killed run has ``left``."""
@@ -94,7 +96,8 @@ class OpenChanges:
     @contextmanager
     def undoing(self) -> Iterator[None]:
         """While open, neither a signal nor a record that can't be written stops the work."""
-        before, self._undoing = self._undoing, True
+        before = self._undoing
+        self._undoing = True
         try:
             with self.observer.site.clock.shielded(), self.observer.deferring_journal_errors():
                 yield

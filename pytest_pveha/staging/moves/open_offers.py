@@ -41,7 +41,8 @@ def running_again(observer: Observer, line: OfferLine) -> tuple[str, float] | No
 
     That settles a guest that is gone, that never stopped, or that somebody else wants to be off.
     """
-    sid, cluster = line.guest, observer.site.cluster
+    sid = line.guest
+    cluster = observer.site.cluster
     row = cluster.guests().get(sid)
     if row is None:
         settle(observer, sid)

@@ -73,7 +73,8 @@ def prepare(observer: Observer, row: GuestRow, target: str, rto: float = math.in
     """
     settings = observer.site.copies.settings(row.sid, row.node) or {}
     nics = [",".join(sorted(_NETWORK.findall(text))) for key, text in settings.items() if _NIC.fullmatch(key)]
-    liveness, startup = learn(observer, row.sid, row.node, target), settings.get("startup", "")
+    liveness = learn(observer, row.sid, row.node, target)
+    startup = settings.get("startup", "")
     importance = Importance(
         unseen=not liveness.ways,
         restarts=GuestId.of(row.sid).is_container,
@@ -140,7 +141,8 @@ def still_silent(observer: Observer, batch: Sequence[PlannedMove], within: float
 
     A guest may reboot or be paused while it waits for its turn, and its move would then be blamed for the silence.
     """
-    cluster, waiting = observer.site.cluster, list(batch)
+    cluster = observer.site.cluster
+    waiting = list(batch)
 
     def is_silent(move: PlannedMove) -> bool:
         if cluster.guests_on(move.source).get(move.sid) != "running":

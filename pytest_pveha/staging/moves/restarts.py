@@ -54,7 +54,9 @@ class Restarts:
     """
 
     def __init__(self, observer: Observer, *, afterwards: bool = False) -> None:
-        self._observer, self._clock, self._afterwards = observer, observer.site.clock, afterwards
+        self._observer = observer
+        self._clock = observer.site.clock
+        self._afterwards = afterwards
         self._stopped: set[str] = set()
         """The guests that we stop, until they run again."""
         self._boots: dict[str, _Boot] = {}

@@ -40,7 +40,8 @@ class RingWatch:
     """What corosync logs from now on. Our faults and the nodes' boots come before that, so their lines don't count."""
 
     def __init__(self, observer: Observer) -> None:
-        self._observer, self._site = observer, observer.site
+        self._observer = observer
+        self._site = observer.site
         self._began = self._site.clock.now().mono
         self._members = self._online()
 
@@ -93,7 +94,8 @@ def unsteadiness(observer: Observer, node: str, since: int) -> str:
 def _complaints(node: Node, observer: Observer, since: int, kinds: Sequence[Headline]) -> list[JournalLine]:
     """Return the node's first line of each of these kinds since then (mono ns). Raises SiteError."""
     clock = observer.site.clock
-    ahead, now = node.clock_offset().offset, clock.now()
+    ahead = node.clock_offset().offset
+    now = clock.now()
     its_now = now.utc / SECOND + ahead
     its_since = its_now - (now.mono - since) / SECOND
     options = search_options(kinds)

@@ -26,13 +26,16 @@ class Timers:
 
     def __init__(self, observer: Observer, dead_men: DeadMen, armed: Sequence[Change] = ()) -> None:
         """``armed`` are the changes for which an earlier process has armed the nodes."""
-        self._observer, self._site, self._dead_men = observer, observer.site, dead_men
+        self._observer = observer
+        self._site = observer.site
+        self._dead_men = dead_men
         self._scripts = self._scripts_for(armed)
         self._heartbeat = Heartbeat(observer)
 
     def cover(self, changes: Sequence[Change]) -> list[str]:
         """Arm, replace or remove the nodes' timers, so that they would undo just these changes. Return problems."""
-        script_by_node, troubles = self._scripts_for(changes), []
+        script_by_node = self._scripts_for(changes)
+        troubles = []
         if script_by_node == self._scripts:
             return []
         self.close()  # stop the renewals while the timers change

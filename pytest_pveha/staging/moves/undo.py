@@ -148,8 +148,10 @@ def _give_room_back(guarded_moves: GuardedMoves, crowded: Collection[str]) -> No
 
 def _with_room(changes: OpenChanges, guests: Sequence[Stopped]) -> list[Stopped]:
     """Leave out the guests that would overfill their node, and record that as the reason why they stay down."""
-    site, fitting = changes.observer.site, []
-    rows, free = site.cluster.guests(), free_memory(site.memory())
+    site = changes.observer.site
+    fitting = []
+    rows = site.cluster.guests()
+    free = free_memory(site.memory())
     for guest in sorted(guests, key=lambda guest: start_order(guest.startup)):
         row = rows.get(guest.sid)
         if row is None or row.status == "running":  # somebody else has seen to it
@@ -246,7 +248,8 @@ def _await_nodes(changes: OpenChanges, within: float) -> bool:
 def _on_live_nodes(changes: OpenChanges, guests: Sequence[Stopped]) -> list[Stopped]:
     """Leave out the guests whose node is offline, and record that as the reason why they stay down."""
     cluster = changes.observer.site.cluster
-    rows, online = cluster.guests(), cluster.online_nodes()
+    rows = cluster.guests()
+    online = cluster.online_nodes()
     lost = [guest for guest in guests if guest.sid in rows and rows[guest.sid].node not in online]
     for guest in lost:
         changes.failed(guest, f"{rows[guest.sid].node} is offline")
@@ -255,7 +258,8 @@ def _on_live_nodes(changes: OpenChanges, guests: Sequence[Stopped]) -> list[Stop
 
 def _still_ours(changes: OpenChanges, guests: Sequence[Stopped]) -> list[Stopped]:
     """Return the guests that we should start. Close the changes of those that somebody else has stopped or moved."""
-    observer, ours = changes.observer, list(guests)
+    observer = changes.observer
+    ours = list(guests)
     for guest in guests:
         with observer.tolerating(f"we start {guest.sid} without having read its tasks", SiteError):
             if not _is_theirs(observer, guest):
@@ -390,7 +394,8 @@ def _unfit_at_home(observer: Observer, moves: Sequence[Moved], home: str) -> dic
 
     def all_fit(_: Observer) -> Answer:
         with one_pass(site.clock):
-            rows, online = site.cluster.guests(), site.cluster.online_nodes()
+            rows = site.cluster.guests()
+            online = site.cluster.online_nodes()
             away = [rows[move.sid] for move in moves if move.sid in rows and rows[move.sid].node in online]
             running = [row for row in away if site.cluster.guests_on(row.node).get(row.sid) != "stopped"]
             way_home = WayHome(site, home)
@@ -433,13 +438,15 @@ def _require_in_service(site: Site, home: str) -> None:
 
 def _still_away(changes: OpenChanges, home: str) -> list[Moved]:
     """Wait for migrations that are under way. Return the moves that are still to be undone, and close the others."""
-    observer, cluster = changes.observer, changes.observer.site.cluster
+    observer = changes.observer
+    cluster = changes.observer.site.cluster
     moves = [move for move in changes.of(Moved) if move.home == home]
     # an empty goal only waits
     mover = Mover(observer, changes.dead_men, dict.fromkeys(_under_way(observer.site, moves), Goal()))
     mover.reach("no guest of ours is on its way")
     rows = cluster.guests()
-    away, finished = [], []
+    away = []
+    finished = []
     for move in moves:
         is_elsewhere = move.sid in rows and rows[move.sid].node != home
         if is_elsewhere and (move.sid, home) in observer.closed_by_rule:
@@ -463,9 +470,12 @@ def _under_way(site: Site, moves: Sequence[Moved]) -> list[str]:
 
 def _travel_home(guarded_moves: GuardedMoves, moves: Sequence[Moved], home: str) -> MoveTrouble:
     """Move the stopped guests home, then let a test guest try the routes, then move the running ones."""
-    changes, cluster = guarded_moves.changes, guarded_moves.changes.observer.site.cluster
-    rows, online = cluster.guests(), cluster.online_nodes()
-    goals_of_stopped, moves_of_running = {}, []
+    changes = guarded_moves.changes
+    cluster = guarded_moves.changes.observer.site.cluster
+    rows = cluster.guests()
+    online = cluster.online_nodes()
+    goals_of_stopped = {}
+    moves_of_running = []
     for move in moves:
         if move.sid not in rows or rows[move.sid].node not in online:
             continue
@@ -503,7 +513,8 @@ def _try_routes_home(guarded_moves: GuardedMoves, home: str, nodes: Sequence[str
 
 def _recheck_silent(changes: OpenChanges) -> None:
     """Close the change ``Silent`` of each guest that responds again, is gone, or was stopped by somebody else."""
-    observer, site = changes.observer, changes.observer.site
+    observer = changes.observer
+    site = changes.observer.site
     for guest in changes.of(Silent):
         with _trying(changes, [guest]):
             if (row := site.cluster.guests().get(guest.sid)) is None:
@@ -525,7 +536,8 @@ def _is_retired(site: Site, row: GuestRow, since: float) -> bool:
 
 def _release_settings(changes: OpenChanges) -> None:
     """Restore the held settings, the newest first, apart from those that still protect guests."""
-    observer, released = changes.observer, []
+    observer = changes.observer
+    released = []
     for setting in reversed(changes.of(Held)):
         with _trying(changes, [setting]):
             is_needed = setting.protects and any(isinstance(change, Moved | Unproven) for change in changes)

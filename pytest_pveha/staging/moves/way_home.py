@@ -20,7 +20,8 @@ class WayHome:
     """One reading of a node to which running guests are to return. Ask about each guest once."""
 
     def __init__(self, site: Site, home: str) -> None:
-        self._site, self._home = site, home
+        self._site = site
+        self._home = home
         self._facts = MoveFacts(site)
         self._returning: list[GuestRow] = []
         """The guests that may return, and will take their share of the node's memory."""

@@ -56,7 +56,8 @@ def create(
     """
     if not guests:
         return
-    site, batches = observer.site, [Batch(guest, guest.node, run_id) for guest in guests]
+    site = observer.site
+    batches = [Batch(guest, guest.node, run_id) for guest in guests]
     with _refusing(NOT_CREATED):
         announce(observer, guests)
         _make(observer, batches)
@@ -164,7 +165,8 @@ def _require_free(site: Site, guests: Sequence[OwnGuest]) -> None:
 
 def _make(observer: Observer, batches: Sequence[Batch]) -> None:
     """Make each guest on its node, stopped."""
-    site, goal = observer.site, "the test guests are created"
+    site = observer.site
+    goal = "the test guests are created"
     if not batches[0].guest.template:
         run_all(observer, goal, {batch: building(site, batch) for batch in batches})
         return
@@ -185,10 +187,12 @@ def building(site: Site, batch: Batch) -> list[Command]:
     A VM gets our mark before its disk, so that the removal can prove that the disk is ours.
     """
     disk_image.send_programs(site.nodes[batch.node], batch.folder, site.clock.deadline(ASKING))
-    guest, image = batch.guest, f"{batch.folder}/disk.raw"
+    guest = batch.guest
+    image = f"{batch.folder}/disk.raw"
     settings = flags({**guest.settings, "description": guest.mark(batch.run_id)})
     if not guest.is_vm:
-        archive, root = f"{batch.folder}/root.tar.gz", f"--rootfs={guest.storage}:{guest.size / 2**30:g}"
+        archive = f"{batch.folder}/root.tar.gz"
+        root = f"--rootfs={guest.storage}:{guest.size / 2**30:g}"
         return [
             *disk_image.building(guest, batch.folder, archive),
             ("pct", "create", guest.number, archive, root, *settings),
@@ -242,7 +246,8 @@ def replicate(observer: Observer, batches: Sequence[Batch]) -> None:
     run_all(observer, goal, job_creations)
     runs = {batch: [("pvesr", "run", f"--id={job}") for job in batch.guest.jobs] for batch in batches}
     run_all(observer, goal, runs, may_fail=True)
-    guests, bytes_sent = [batch.guest for batch in batches], progress.Replications()
+    guests = [batch.guest for batch in batches]
+    bytes_sent = progress.Replications()
 
     def replicated(_: Observer) -> Answer:
         for guest in guests:
@@ -267,7 +272,8 @@ def _starting(batch: Batch, *, by_rule: bool, fails_back: bool, by_ha: bool) -> 
         fails_back: HA is to prefer the guest's node.
         by_ha: HA must start the guest.
     """
-    guest, comment = batch.guest, {"comment": batch.guest.mark(batch.run_id)}
+    guest = batch.guest
+    comment = {"comment": batch.guest.mark(batch.run_id)}
 
     def create(what: str, **options: str) -> Command:
         return "pvesh", "create", f"/cluster/ha/{what}", *flags(options | comment)

@@ -95,7 +95,8 @@ def _lay_out(site: Site, block: OwnGuests, homes: Sequence[str], *, updating: bo
     """Choose each home's storages, and plan a guest with a free VMID on each. Raise PreflightRefused if none fit."""
     template = read_template(site, block.template, addressed=bool(block.addresses)) if block.template else None
     states = storage_states(site)
-    versions, disks = site.versions(), _disks(site)
+    versions = site.versions()
+    disks = _disks(site)
     # for each home: the storages' states on the nodes to which its guest can migrate, and from which it can return
     peers = {home: _peers(home, states, versions, template, updating=updating) for home in homes}
     usable = {home: _usable(site, peers[home], template) for home in homes}
@@ -208,7 +209,8 @@ def _one_of_each_kind(
         key=lambda storage: (-ha_disks[storage.name], not storage.shared, -all_disks[storage.name], storage.name)
     )
     any_is_used = any(all_disks[storage.name] for storage in on_node)
-    chosen, chosen_kinds = [], set()
+    chosen = []
+    chosen_kinds = set()
     for storage in on_node:
         kind = storage.type, storage.external
         is_spare = any_is_used and storage.shared and not all_disks[storage.name]
@@ -249,7 +251,8 @@ def _portable(guest: OwnGuest, facts: MoveFacts, nodes: Collection[str]) -> OwnG
     """Give a VM a machine type and a CPU type that all these nodes have. HA may boot it on any, and it must return."""
     if not guest.is_vm:
         return guest
-    template_hardware, settings = hardware(guest.inherited), {}
+    template_hardware = hardware(guest.inherited)
+    settings = {}
     machine_sets = set(filter(None, in_parallel(nodes, facts.machines).values()))
     if machine_sets:
         common = frozenset.intersection(*machine_sets)

@@ -103,7 +103,9 @@ class _ClusterView:
 class _Removal:
     def __init__(self, site: Site, guests: Sequence[OwnGuest], run_id: str) -> None:
         """Prepare the removal of that run's guests. ``advance`` does the work, one round at a time."""
-        self._site, self._guests, self._run_id = site, guests, run_id
+        self._site = site
+        self._guests = guests
+        self._run_id = run_id
         self._nodes_to_contact = list(site.nodes.names)
         """The nodes on which earlier batches of commands must still be cancelled."""
         self._states: dict[Batch, BatchState] = {}
@@ -127,7 +129,8 @@ class _Removal:
     def advance(self, _: Observer) -> Answer:
         """Take the next step of each guest; return whether all are gone."""
         answers = [no(why) for why in self._follow_batches()]
-        look, self._awaited_tasks = _ClusterView.at(self._site), {}
+        look = _ClusterView.at(self._site)
+        self._awaited_tasks = {}
         self._listed.clear()
         for guest in self._guests:
             try:
@@ -316,7 +319,8 @@ class _Removal:
 
     def _deactivate(self, volumes: Collection[str], holder: str) -> None:
         """Deactivate the volumes on the other nodes, once, before ``holder`` deletes them."""
-        site, new = self._site, set(volumes) - self._deactivated
+        site = self._site
+        new = set(volumes) - self._deactivated
         others = [node for node in site.nodes if node.name != holder]
         self._kept_devices += shared_lvm.deactivate(site.clock, others, self._defined, new)
         self._deactivated |= new
@@ -355,7 +359,8 @@ class _Removal:
         """
         if not begun:
             return
-        site, storages = self._site, {name for guest in begun.values() for name in guest.storages}
+        site = self._site
+        storages = {name for guest in begun.values() for name in guest.storages}
         with one_pass(site.clock):
             volumes, unread = volumes_on(site, lambda storage: storage.takes_backups or storage.name in storages)
         still_in_use = [number for number in begun if not site.copies.free(int(number))]

@@ -71,7 +71,8 @@ def read_template(site: Site, sid: str, *, addressed: bool = False) -> Template:
 
 def _obstacle(sid: str, settings: dict[str, str], *, addressed: bool) -> str | None:
     """Return why clones of that guest couldn't be test guests; None if they can."""
-    is_vm, drives = GuestId.of(sid).is_vm, hardware(settings).drives
+    is_vm = GuestId.of(sid).is_vm
+    drives = hardware(settings).drives
     if settings.get("template") != "1":
         return f"{sid} is not a template, so its clones might act as that guest"
     if settings.get("ostype", "").startswith("w"):

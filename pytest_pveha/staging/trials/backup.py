@@ -27,7 +27,8 @@ from pytest_pveha.staging.trials.trial_run import TrialRun
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.production import GUEST_TRIALS
 
-AROUND, PER_GUEST = 45.0, 10.0
+AROUND = 45.0
+PER_GUEST = 10.0
 """Seconds in which the guests and their copies are made, booted and removed, and for each backup."""
 
 _WITH_SNAPSHOTS: Final = ("rbd", "zfspool", "lvmthin")
@@ -208,7 +209,8 @@ def _restore(trial_run: TrialRun, backups: Mapping[TrialGuest, _Backup]) -> Iter
     plain = trial_run.survey.plain_guests(
         [tested.node for tested in backups], [tested.guest.storage for tested in backups]
     )
-    original_of, commands = {}, {}
+    original_of = {}
+    commands = {}
     for tested, guest in zip(backups, plain, strict=True):
         copy = TrialGuest(backups[tested].kind.applied_to(guest), tested.node)
         original_of[copy] = tested

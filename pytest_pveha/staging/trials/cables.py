@@ -269,7 +269,8 @@ def _turns(trial_run: TrialRun, pulses: Pulses, node: str, bond: GuestBond, memb
     turns: list[Turn] = []
     while len(turns) < 2:
         trial_run.may_go()
-        before, state = pulses.gaps_once_as(first), bonds.bond(trial_run.site.nodes[node], bond.name)
+        before = pulses.gaps_once_as(first)
+        state = bonds.bond(trial_run.site.nodes[node], bond.name)
         trial_run.carry_alone(node, state, member, bond.seconds_alone, is_shared=bond.is_shared)
         turns.append(Turn(before, pulses.gaps(), bond.seconds_alone, switch_chooses=not state.active))
         if all(turns[-1].seen(network, node) in (Seen.PASSES, Seen.SILENT_BEFORE) for network in bond.networks):

@@ -45,7 +45,8 @@ class Gaps:
     @classmethod
     def of(cls, reports: Iterable[str]) -> Self:
         text = "".join(reports)
-        arriving, seconds = set[Stream](), {}
+        arriving = set[Stream]()
+        seconds = {}
         for receiver, sender, size in _HEARD.findall(text):  # full frames go only to a NIC whose small ones arrive
             arriving |= {Stream(receiver, sender, int(size)), Stream(receiver, sender, SMALL)}
         for receiver, sender, size, number, length, state in _GAP.findall(text):
@@ -136,13 +137,18 @@ def judge(network: GuestNetwork, node: str, turns: Mapping[str, Sequence[Turn]])
     carriers = [member for member in turns if Seen.PASSES in seen[member]]
     results = []
     for member, its_turns in turns.items():
-        subject, outcome, last = str(network.link), Trial.UNKNOWN, seen[member][-1]
-        size, seconds = its_turns[-1].size(network, node), its_turns[-1].seconds
+        subject = str(network.link)
+        outcome = Trial.UNKNOWN
+        last = seen[member][-1]
+        size = its_turns[-1].size(network, node)
+        seconds = its_turns[-1].seconds
         if member in carriers:
             size = its_turns[seen[member].index(Seen.PASSES)].size(network, node)
-            outcome, detail = Trial.PASSED, f"frames of {size} bytes pass {member} alone"
+            outcome = Trial.PASSED
+            detail = f"frames of {size} bytes pass {member} alone"
             if size < network.ports[node].mtu:
-                outcome, detail = Trial.UNKNOWN, "small frames pass it alone, but no full ones passed with all members"
+                outcome = Trial.UNKNOWN
+                detail = "small frames pass it alone, but no full ones passed with all members"
         elif not last.is_loss:
             detail = _DOUBTS[last]
         elif seen[member] != [last, last]:
@@ -150,9 +156,11 @@ def judge(network: GuestNetwork, node: str, turns: Mapping[str, Sequence[Turn]])
         elif not carriers:
             detail = "no member carried it alone; the switch may need two members, or longer than we wait"
         else:
-            outcome, lost = Trial.FAILED, "no frames passed"
+            outcome = Trial.FAILED
+            lost = "no frames passed"
             if last is Seen.LOSES_FULL_FRAMES:
-                subject, lost = f"{subject} at its MTU of {size}", "only small frames passed"
+                subject = f"{subject} at its MTU of {size}"
+                lost = "only small frames passed"
             detail = f"{lost} while it carried alone, twice for {seconds:g} s; they do pass {', '.join(carriers)}"
         results.append(Trial("cable", subject, node, outcome, tuple(network.guests), detail, member=member))
     return results

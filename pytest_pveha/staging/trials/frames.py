@@ -51,7 +51,8 @@ class NetworkTrial(PlannedTrial):
     @classmethod
     def plan(cls, survey: TrialSurvey) -> Self | None:
         networks = networks_of(survey)
-        shared, remains = _shared(networks), tuple(untried(survey, networks))
+        shared = _shared(networks)
+        remains = tuple(untried(survey, networks))
         bridges = sorted({network.link.bridge for network in shared})
         public = [bridge for bridge in bridges if _is_public(survey, bridge)]
         return cls(shared, remains, public) if shared or remains else None
@@ -138,7 +139,9 @@ class Exchange:
     """Rounds after which a guest stops sending, whatever has become of the run."""
 
     def __init__(self, trial_run: TrialRun, networks: Sequence[GuestNetwork], received: ReceivedFrames) -> None:
-        self._trial_run, self._networks, self._received = trial_run, networks, received
+        self._trial_run = trial_run
+        self._networks = networks
+        self._received = received
         self._guests: list[OwnGuest] = []
         self._first_round: dict[str, int] = {}
         """Node → its guest's count of rounds when all were sending."""
@@ -161,7 +164,8 @@ class Exchange:
 
     def _launch(self) -> None:
         """Create and start a guest on each node of these networks. Record in ``received`` where that fails."""
-        survey, absent = self._trial_run.survey, self._received.absent
+        survey = self._trial_run.survey
+        absent = self._received.absent
         nodes = [node for node in survey.nodes if self._networks_on(node)]
         absent |= {node: f"no storage for new disks is active on {node}" for node in nodes if not survey.storages(node)}
         plain = survey.plain_guests([node for node in nodes if node not in absent])
@@ -200,8 +204,10 @@ class Exchange:
         return rounds - self._first_round.setdefault(guest.node, rounds)
 
     def _program(self, guest: OwnGuest, verb: str, *words: str) -> str:
-        site, text = self._trial_run.site, programs.text("frames.pl")
-        inside, deadline = site.inside(guest.sid, guest.node), site.clock.deadline(ASKING)
+        site = self._trial_run.site
+        text = programs.text("frames.pl")
+        inside = site.inside(guest.sid, guest.node)
+        deadline = site.clock.deadline(ASKING)
         ran = inside.run(deadline, "perl", "-", verb, *words, input=text, reads=verb == "report")
         if ran.status:
             raise ProtocolError(f"{guest.sid} can't exchange frames: {ran.err.strip()[:200]}")

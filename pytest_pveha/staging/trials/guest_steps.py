@@ -205,5 +205,6 @@ def _with_drives(trial_run: TrialRun, tested: TrialGuest) -> list[Command]:
 
 
 def _boot_id(trial_run: TrialRun, tested: TrialGuest) -> str:
-    inside, deadline = trial_run.site.inside(tested.guest.sid, tested.node), trial_run.site.clock.deadline(ASKING)
+    inside = trial_run.site.inside(tested.guest.sid, tested.node)
+    deadline = trial_run.site.clock.deadline(ASKING)
     return run_program(inside, deadline, "cat", "/proc/sys/kernel/random/boot_id").out

@@ -33,7 +33,8 @@ from pytest_pveha.terms.production import GUEST_TRIALS
 
 SIDE_BY_SIDE: Final = 8
 """The most test guests at a time. Further ones take another turn."""
-AROUND, PER_NODE = 20.0, 30.0
+AROUND = 20.0
+PER_NODE = 30.0
 """Seconds in which the guests are made and removed, and in which they migrate to a node and boot there."""
 SELDOM: Final = "*/30"
 """The schedule of a test guest's replication. A migration replicates by itself, and a running job holds its lock."""
@@ -225,7 +226,8 @@ def _early_models(
 
 def _passed_before(trial_run: TrialRun, node: str, planned: Sequence[Model]) -> list[Model]:
     """Return test guests for the kinds that have passed on the node earlier, and that the plan doesn't repeat."""
-    survey, models = trial_run.survey, []
+    survey = trial_run.survey
+    models = []
     migrated_kinds = {result.subject for result in trial_run.earlier if result.what == "migration"}
     repeated_kinds = set()
     for model in planned:
@@ -337,7 +339,8 @@ def _migrates(survey: TrialSurvey, model: Model, source: str, target: str, *, an
 
 def _next_group(trial_run: TrialRun, tours: Sequence[_Tour]) -> dict[TrialGuest, _Tour]:
     """Return the guests of the first tours: as many as have VMIDs and fit on their nodes, and at least one."""
-    homes, storages = [tour.nodes[0] for tour in tours], [tour.model.kind.storage for tour in tours]
+    homes = [tour.nodes[0] for tour in tours]
+    storages = [tour.model.kind.storage for tour in tours]
     group: dict[TrialGuest, _Tour] = {}
     visits = []
     for tour, plain in zip(tours, trial_run.survey.plain_guests(homes, storages, least=1), strict=False):
@@ -365,7 +368,8 @@ def _travel(trial_run: TrialRun, group: Mapping[TrialGuest, _Tour], *, ring: boo
         # without ``ring`` we try one updated node, to which production returns even if its kernel is older
         yield from _migrations(trial_run, tours, targets, any_kernel=not ring)
         for tested, result in guest_steps.boot(trial_run, targets).items():
-            model, node = tours[tested].model, targets[tested]
+            model = tours[tested].model
+            node = targets[tested]
             yield from model.lines("hardware", node, _as_it_counts(trial_run, model, node, result))
     if ring:
         yield from _migrations(trial_run, tours, {tested: tour.nodes[0] for tested, tour in tours.items()})
@@ -387,7 +391,8 @@ def _migrations(
     any_kernel: bool = False,
 ) -> Iterator[Trial]:
     """Migrate the guests live that can reach their targets that way, and yield the results."""
-    sources, results = {}, {}
+    sources = {}
+    results = {}
     for tested, target in targets.items():
         if _migrates(trial_run.survey, tours[tested].model, tested.node, target, any_kernel=any_kernel):
             sources[tested] = tested.node

@@ -33,7 +33,10 @@ _DRIVERS = {
 _NOT_IN_OVMF = ("lsi", "megasas")
 """OVMF may be built without their drivers, so a test guest with UEFI gets VirtIO instead. Proxmox's builds have the
 one for PVSCSI (pve-edk2-firmware 4.2025.05, debian/rules)."""
-_BOOT_DISK, _EFI_DISK, _TPM, _CLOUD_INIT = "boot disk", "EFI disk", "TPM state", "cloud-init drive"
+_BOOT_DISK = "boot disk"
+_EFI_DISK = "EFI disk"
+_TPM = "TPM state"
+_CLOUD_INIT = "cloud-init drive"
 _RAW = "raw"
 _FORMAT_IN_NAME = re.compile(r"\.(qcow2|vmdk)$")
 _CPUS_OF_32_BITS = re.compile(r"486|pentium\d?|athlon|coreduo|kvm32|qemu32")
@@ -123,7 +126,8 @@ class VmKind:
 
     def applied_to(self, plain: OwnGuest, bridge: str = "") -> OwnGuest:
         """Return that test guest with this hardware. Its NICs are disconnected."""
-        settings, drives = {"machine": self.machine, "ostype": self.ostype}, {}
+        settings = {"machine": self.machine, "ostype": self.ostype}
+        drives = {}
         settings |= {f"net{index}": self._nic(model, bridge) for index, model in enumerate(self.nics)}
         if self.cpu:
             settings["cpu"] = self.cpu
@@ -239,7 +243,8 @@ def kind_of(config: Mapping[str, str]) -> Kind | None:
         return None
     if disk.key == "rootfs":
         in_folder = option(config, "rootfs", "size").rstrip("KMGT") == "0"
-        unprivileged, options = config.get("unprivileged") in _ON, config.get("features", "")
+        unprivileged = config.get("unprivileged") in _ON
+        options = config.get("features", "")
         return ContainerKind(disk.storage, unprivileged, options, in_folder, has_nic=bool(nics(config)))
     return _vm_kind(config, disk) if config.get("arch", "x86_64") == "x86_64" else None
 
@@ -252,7 +257,8 @@ def _vm_kind(config: Mapping[str, str], disk: Drive) -> VmKind:
     if config.get("bios") == "ovmf" and controller in _NOT_IN_OVMF:
         controller = "virtio-scsi-single"
     has_iothread = any(option(config, key, "iothread") in _ON for key in drives)
-    small, own_nics = _small_drives(config), nics(config).values()
+    small = _small_drives(config)
+    own_nics = nics(config).values()
     return VmKind(
         disk.storage,
         efi=option(config, "efidisk0", "efitype", "2m") if config.get("bios") == "ovmf" else "",
@@ -298,7 +304,8 @@ def other_storages(config: Mapping[str, str], kind: Kind) -> set[str]:
 
 def fewest[Choice](offers: Mapping[Choice, Set[Hashable]], wanted: Set[Hashable]) -> list[Choice]:
     """Return few choices that together cover as much of ``wanted`` as possible: greedily, the most useful first."""
-    chosen, left = [], set(wanted)
+    chosen = []
+    left = set(wanted)
     while gains := {choice: len(left & offer) for choice, offer in offers.items() if left & offer}:
         chosen.append(max(gains, key=gains.__getitem__))
         left -= offers[chosen[-1]]

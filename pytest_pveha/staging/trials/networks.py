@@ -110,7 +110,8 @@ def _counted_while_down(survey: TrialSurvey) -> set[str]:
 class _Reading:
     def __init__(self, survey: TrialSurvey) -> None:
         """Read the guests' NICs and nodes, the nodes' bridges, and where HA may recover each guest."""
-        site, state = survey.site, survey.facts.state
+        site = survey.site
+        state = survey.facts.state
         self._survey = survey
         self.hardware = {sid: hardware(config) for sid, config in survey.production.items()}
         self.unused = unused_networks(survey)
@@ -119,11 +120,14 @@ class _Reading:
         down = state.guests.keys() - self._homes.keys()
         for sid in sorted(_counted_while_down(survey) & down):
             self.hardware[sid], self._homes[sid] = hardware(survey.configured[sid]), state.guests[sid].node
-        self._cluster, self._allowed, self._rules = site.cluster.membership().cluster, survey.nodes, state.ha.rules
+        self._cluster = site.cluster.membership().cluster
+        self._allowed = survey.nodes
+        self._rules = state.ha.rules
         self._wiring = survey.wiring
         self._unconnected = site.nodes.each(guest_process.unconnected)
         """Node → its bridges and other links without a port to the outside."""
-        places, untold = after_one_failure(self._rules, state.ha.services, site.nodes.names), self._rules.untold()
+        places = after_one_failure(self._rules, state.ha.services, site.nodes.names)
+        untold = self._rules.untold()
         self._possible_nodes = {sid: nodes for sid, nodes in places.items() if sid not in untold}
         """HA guest → the nodes on which it may run after one failure, if we understand its rules."""
         self._with_trunks = {sid: one for sid, one in self.hardware.items() if any(nic.trunks for nic in one.nics)}
@@ -132,7 +136,8 @@ class _Reading:
     def network(self, link: NicLink) -> GuestNetwork | None:
         """Return the network of that bridge and VLAN; None if it is local to its guests' nodes."""
         bridge_mtus = self._bridged(link.bridge)
-        guests, mtu = {}, 0
+        guests = {}
+        mtu = 0
         for sid, node in self._homes.items():
             if link in self.hardware[sid].links and node in bridge_mtus:
                 guests[sid] = node
@@ -147,7 +152,9 @@ class _Reading:
         places = {self._possible_nodes[sid] for sid in guests if sid in self._possible_nodes}
         if self.unused.get(link):
             places.add(frozenset(self._wiring))
-        ports, left_out, unplugged = {}, {}, []
+        ports = {}
+        left_out = {}
+        unplugged = []
         for node in self._allowed:
             if node not in bridge_mtus:
                 unplugged.append(node)
@@ -183,7 +190,8 @@ class _Reading:
 
     def _against_joining(self, node: str, link: NicLink) -> str:
         """Return why no test guest may join the network on that node; empty if one may."""
-        wiring, avoided = self._wiring[node], self._survey.avoided_bridges
+        wiring = self._wiring[node]
+        avoided = self._survey.avoided_bridges
         if link.bridge in avoided:
             return f"test_guests.avoid_bridges names {link.bridge}"
         if unknown := [name for name in avoided if not any(name in wired.links for wired in self._wiring.values())]:
@@ -232,7 +240,8 @@ def _likely_gateways(survey: TrialSurvey, link: NicLink, guests: Mapping[str, st
 
     A wrong guess does no harm, because only an address that responds counts.
     """
-    configured, guest_addresses = list[str](), list[IPv4Interface]()
+    configured = list[str]()
+    guest_addresses = list[IPv4Interface]()
     for sid, node in guests.items():
         config = survey.production.get(sid, {})  # a guest that is down has no address
         for key, nic in config.items():

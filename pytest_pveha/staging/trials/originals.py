@@ -34,7 +34,8 @@ def originals(survey: TrialSurvey, sids: Iterable[str]) -> tuple[list[Production
     nodes_by_guest = survey.facts.state.ha.rules.candidates()
     if other_architectures := {means.other_architecture for means in survey.means.values()} - {""}:
         return [], dict.fromkeys(sids, f"test guests need amd64, but the cluster has {min(other_architectures)} nodes")
-    resembled, reasons = [], {}
+    resembled = []
+    reasons = {}
     for sid in sids:
         kind = kind_of(survey.production[sid])
         emulated = survey.production[sid].get("kvm") == "0"
@@ -108,7 +109,8 @@ def has_storages(survey: TrialSurvey, kind: Kind, node: str) -> bool:
 
 def _lacks_cpu_features(survey: TrialSurvey, sid: str) -> bool:
     """Return whether the VM runs only because its ``args`` replace Proxmox's ``-cpu``, which has ``enforce``."""
-    config, row = survey.production[sid], survey.facts.state.guests.get(sid)
+    config = survey.production[sid]
+    row = survey.facts.state.guests.get(sid)
     needed = hardware({"args": config.get("args", "")}).features
     return bool(needed and row and needed - survey.facts.features(row.node))
 
@@ -122,7 +124,8 @@ def _hosts(survey: TrialSurvey, sid: str, kind: Kind, allowed: Iterable[str]) ->
 
 def _can_host(survey: TrialSurvey, sid: str, kind: Kind, node: str) -> bool:
     """Whether nothing is known against the guest there. What is known, the readiness checks report."""
-    state, needs = survey.facts.state, survey.hardware[sid]
+    state = survey.facts.state
+    needs = survey.hardware[sid]
     if not has_storages(survey, kind, node) or not _has_cpu_and_machine(survey, sid, node):
         return False
     home = state.guests[sid].node
@@ -130,7 +133,8 @@ def _can_host(survey: TrialSurvey, sid: str, kind: Kind, node: str) -> bool:
 
 
 def _has_cpu_and_machine(survey: TrialSurvey, sid: str, node: str) -> bool:
-    facts, needs = survey.facts, survey.hardware[sid]
+    facts = survey.facts
+    needs = survey.hardware[sid]
     home = facts.state.guests[sid].node
     if needs.features and needs.features & facts.features(home) - facts.features(node):
         return False

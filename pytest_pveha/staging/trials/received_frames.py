@@ -37,7 +37,8 @@ class ReceivedFrames:
         """Return whether frames of at least that size passed between two nodes in both directions."""
         if not {node, other} <= network.ports.keys():
             return False
-        here, there = network.ports[node].mac, network.ports[other].mac
+        here = network.ports[node].mac
+        there = network.ports[other].mac
         return min(self.sizes.get((here, there), 0), self.sizes.get((there, here), 0)) >= size
 
     def is_complete(self, network: GuestNetwork) -> bool:

@@ -28,7 +28,8 @@ class TrialSurvey:
     ) -> None:
         self.updating = updating
         """Whether the trials belong to an update, in which any node may get the new software first."""
-        self.site, self.facts = site, MoveFacts(site)
+        self.site = site
+        self.facts = MoveFacts(site)
         self.nodes = tuple(name for name in site.nodes.names if name not in never_touch)
         """The nodes on which test guests may run."""
         self.earlier = earlier

@@ -57,9 +57,13 @@ class TrialRun:
         carry_alone: CarryAlone | None = None,
     ) -> None:
         # ``may_go`` raises if the run is to end; ``earlier`` has the results of the run's trials so far
-        self._changes, self.may_go, self.earlier = changes, may_go, earlier
+        self._changes = changes
+        self.may_go = may_go
+        self.earlier = earlier
         self.carry_alone = carry_alone
-        self.observer, self.site, self.run_id = changes.observer, changes.observer.site, changes.dead_men.run
+        self.observer = changes.observer
+        self.site = changes.observer.site
+        self.run_id = changes.dead_men.run
         self.survey = TrialSurvey(self.site, never_touch, earlier)
         self._guests: dict[str, OwnGuest] = {}
         """The test guests that this trial has made and must remove, by service id."""
@@ -121,7 +125,8 @@ class TrialRun:
 
     def without_room(self, guests: Sequence[OwnGuest]) -> dict[str, str]:
         """Return the id of each guest that doesn't fit beside those before it, with the reason."""
-        fitting, reasons = list[OwnGuest](), {}
+        fitting = list[OwnGuest]()
+        reasons = {}
         with one_pass(self.site.clock):
             for guest in guests:
                 try:

@@ -109,7 +109,8 @@ def baton(inventory: Path) -> Path:
 
 def by_hand(inventory: Path) -> int:
     """Do what ``pveha heal`` does, and hold that to the promises. Return how many runs it healed."""
-    watch, told = oracle.watch(inventory.parent), []
+    watch = oracle.watch(inventory.parent)
+    told = []
     healed = heal_site(inventory, by="pveha heal", tell=told.append)
     watch.check(["heal", inventory], 0, "\n".join(told))
     return healed
@@ -131,7 +132,8 @@ def looking(inventory: Path) -> Iterator[Observer]:
 
 def left_on(observer: Observer) -> list[str]:
     """What a run has left on the nodes: files, units, rules, the lease."""
-    site, found = observer.site, []
+    site = observer.site
+    found = []
     for node in site.nodes:
         deadline = site.clock.deadline(60)
         found += [f"{node.name}: {STORE}/{name}" for name in node.disk.names(STORE, deadline)]

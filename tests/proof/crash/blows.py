@@ -33,11 +33,13 @@ def at_each_point(reached: AtPoint) -> None:
     A line that asks a person is named by the last word of its step. A change is a request that creates or removes a
     test guest, or moves production.
     """
-    write, changes = Journal.write, set()
+    write = Journal.write
+    changes = set()
 
     def write_between_points(journal: Journal, kind: str, data: Mapping[str, Any], test: str | None = None) -> Line:
         name = f"ask/{str(data['step']).rpartition('-')[2]}" if kind == "ask" else kind
-        about, now = {**data, "test": test}, journal._clock.now().mono
+        about = {**data, "test": test}
+        now = journal._clock.now().mono
         reached(f"before {name}", about, now)
         line = write(journal, kind, data, test)
         reached(f"after {name}", about, now)

@@ -17,14 +17,17 @@ def trouble(truth: list[dict[str, Any]], found: Snapshot, *, placed: bool = True
     Args:
         placed: whether each guest must be where it was; else that it runs once is enough.
     """
-    power, alive = dict.fromkeys(found.nodes, True), dict.fromkeys(found.nodes, True)
+    power = dict.fromkeys(found.nodes, True)
+    alive = dict.fromkeys(found.nodes, True)
     places = {int(sid.partition(":")[2]): [where.partition("@")[2]] for sid, where in found.guests.items()}
     homes = {vmid: list(where) for vmid, where in places.items()}
     silent: set[int] = set()
     copies: set[int] = set()
     members: list[int] = []
     for event in truth:
-        kind, node, vmid = event["kind"], event.get("node"), event.get("vmid", 0)
+        kind = event["kind"]
+        node = event.get("node")
+        vmid = event.get("vmid", 0)
         if kind == "restore_begins":
             copies.add(vmid)
         elif kind == "guest_destroyed":
@@ -112,7 +115,8 @@ def undone_after(truth: list[dict[str, Any]], blow: int, found: Snapshot) -> flo
 
 def resets_too_many(truth: list[dict[str, Any]]) -> list[str]:
     """Nodes that were reset by a BMC while they were booting after such a reset: whoever heals, once is enough."""
-    found, booting = [], dict[str, int]()
+    found = []
+    booting = dict[str, int]()
     for event in truth:
         node = event.get("node", "")
         if event["kind"] == "booted":

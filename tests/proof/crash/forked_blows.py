@@ -91,7 +91,8 @@ class Trunk:
 
     def run(self) -> NoReturn:
         blows.at_each_point(self._reached)
-        words, watch = self._cells[0].words(self._here, self._inventory), oracle.watch(self._here.folder)
+        words = self._cells[0].words(self._here, self._inventory)
+        watch = oracle.watch(self._here.folder)
         code = commands.run("pytest", [*words, *_OPTIONS])
         self._has_ended = True
         if self._struck is None:
@@ -120,7 +121,8 @@ class Trunk:
             elif first is not cell:
                 self._keep(cell, Result(same_as=first))
             elif (code := branches.fork(self._here.folder, _HANGS)) is None:
-                self._struck, self._at = cell, now
+                self._struck = cell
+                self._at = now
                 self._strike()
                 return
             elif code:

@@ -33,7 +33,8 @@ from tests.support.warm_start import Ended
 ACCEPTANCE = ("run", SITE, "--preset", "acceptance")
 UPDATE = ("update", SITE, "--wait", "10 s", "--", *INSTALL)
 _CONTINUE = ("update", "--continue", *UPDATE[1:])
-VM, CONTAINER = "vm:101", "ct:102"
+VM = "vm:101"
+CONTAINER = "ct:102"
 BY_HAND = 5432
 _SLOW = [{"port": 8080, "late": 70}]
 """A healthy service, which an early look would miss."""
@@ -95,7 +96,8 @@ class Outcome:
 
 class Administrator:
     def __init__(self, site: LastingSite, setting: Setting) -> None:
-        self._site, self._setting = site, setting
+        self._site = site
+        self._setting = setting
         self._typed: list[str] = []
         self._printed = ""
         if setting.started_by_hand:
@@ -152,7 +154,8 @@ class Administrator:
         return ended
 
     def _outcome(self) -> Outcome:
-        site, loser = self._site, self._setting.started_by_hand
+        site = self._site
+        loser = self._setting.started_by_hand
         moments = (self._began, *self._restarts(), site.call(_seconds))
         alarms = _ALARM.findall(self._printed)
         self._type("acceptance", SITE)

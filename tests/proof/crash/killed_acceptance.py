@@ -72,7 +72,9 @@ class Result:
 
 def draw(seed: int) -> list[Crash]:
     """Return a crash in each of as many equal parts of the journal, and a last one just before the seal."""
-    chance, part, crashes = Random(seed), LINES // (POINTS - 1), []
+    chance = Random(seed)
+    part = LINES // (POINTS - 1)
+    crashes = []
     for number in range(1, POINTS):
         line = chance.randrange((number - 1) * part, number * part) + _OPENING
         way = chance.choice(("kill-both", "kill-both", "kill", "disk-full"))
@@ -92,7 +94,9 @@ class Branch:
     """A fork that types the ordered command. It forks again for each crash, and ends its process."""
 
     def __init__(self, world: World, place: Place, results: Path) -> None:
-        self._world, self._place, self._results = world, place, results
+        self._world = world
+        self._place = place
+        self._results = results
         self._imported = set(sys.modules)
         self._left: list[Crash] = []
         self._result: Result | None = None
@@ -146,7 +150,8 @@ class Branch:
     def _type(self, command: str) -> str:
         """Run the command, let the oracle judge it, and return its output."""
         program, *words = shlex.split(command)
-        watch, printed = oracle.watch(self._place.folder), self._place.folder / "printed"
+        watch = oracle.watch(self._place.folder)
+        printed = self._place.folder / "printed"
         with printed.open("wb") as file:
             for stream in (1, 2):
                 os.dup2(file.fileno(), stream)
@@ -194,7 +199,8 @@ class Branch:
         return Truth(lines_of(path.read_bytes()))
 
     def _check(self) -> None:
-        record, truth = self._record(), self._truth()
+        record = self._record()
+        truth = self._truth()
         losses = self._result.losses = _losses(truth)
         assert record, "No command has written a record."
         assert {requirement["state"] for requirement in record.requirements} == {"proven"}, record.lacking
@@ -204,7 +210,8 @@ class Branch:
             cut_again = {node for node in self._finished_nodes if losses[node] > self._losses_before[node]}
             assert not cut_again, f"{cut_again} had finished, and was cut again."
         inventory = {"guests": []} | json.loads((self._place.folder / SITE).read_text())
-        trials, all_runs = signed_record.Trials({}, (), True), signed_record.TypedRun(Spell(0, inf), 0)
+        trials = signed_record.Trials({}, (), True)
+        all_runs = signed_record.TypedRun(Spell(0, inf), 0)
         reality = signed_record.Reality(inventory, truth, truth.lines[-1]["at"], trials, [all_runs])
         assert not list(signed_record.check(record, reality))
 

@@ -21,10 +21,12 @@ REAL = 240
 
 def struck(here: Place, inventory: Path, cell: Cell, **variables: str) -> Struck:
     """Play the cell until its run and its supervisor have ended. The site runs on."""
-    mark, watch = here.folder / "struck", oracle.watch(here.folder)
+    mark = here.folder / "struck"
+    watch = oracle.watch(here.folder)
     blow = {"STRIKE": cell.point, "STRIKE_BY": cell.way, "STRIKE_FAULT": cell.of, "STRUCK": str(mark)}
     environment = {**here.environment, **blow, "SITE_BATON": str(baton(inventory)), **variables}
-    words, text = [*cell.words(here, inventory), "-p", "tests.proof.crash.striking"], inventory.read_text()
+    words = [*cell.words(here, inventory), "-p", "tests.proof.crash.striking"]
+    text = inventory.read_text()
     done = run_pytest(words, env=environment, cwd=ROOT)
     assert mark.exists(), f"it was never struck:\n{done.output}"
     (journal,) = here.reports.rglob("journal.jsonl")

@@ -18,7 +18,9 @@ from typing import Any
 from pytest_pveha.staging.healing import supervisor
 from tests.proof.crash import blows
 
-POINT, WAY, STRUCK = os.environ["STRIKE"], os.environ["STRIKE_BY"], Path(os.environ["STRUCK"])
+POINT = os.environ["STRIKE"]
+WAY = os.environ["STRIKE_BY"]
+STRUCK = Path(os.environ["STRUCK"])
 FAULT, TEXT, SPOILS = (os.environ.get(f"STRIKE_{name}", "") for name in ("FAULT", "TEXT", "SPOILS"))
 BATON = Path(os.environ.get("SITE_BATON", ""))
 

@@ -58,7 +58,8 @@ def sites() -> Iterator[Sites]:
 
 def check(seed: int, sites: Sites) -> None:
     case = interruptions.draw(seed)
-    whole, loser = sites.uninterrupted(case.setting), case.setting.started_by_hand
+    whole = sites.uninterrupted(case.setting)
+    loser = case.setting.started_by_hand
     assert whole.proven & {VM, CONTAINER} == {VM, CONTAINER} - {loser}, whole
     site = sites.before(case.setting.command)
     with site.branch():

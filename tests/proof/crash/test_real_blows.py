@@ -72,7 +72,8 @@ def test_a_real_blow_is_healed_just_as_a_forked_one(here: Place, cell: Cell) -> 
     row = assert_healed(here, inventory, cell, run)
     real = history(run.folder / "journal.jsonl", here.truth)
     if cell.way == "ctrl-c":
-        cell, real = replace(cell, way="sigterm"), [line.replace("SIGINT", "SIGTERM") for line in real]
+        cell = replace(cell, way="sigterm")
+        real = [line.replace("SIGINT", "SIGTERM") for line in real]
     forked = forked_blows.play([cell])[cell]
     assert not forked.failure, forked.failure
     assert forked.history == real

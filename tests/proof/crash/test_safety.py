@@ -214,7 +214,8 @@ def test_a_cut_of_two_nodes_is_tried_for_a_moment_first(here: Place) -> None:
     assert [line.kind for line in trial] == [
         "fault.plan", "fault.arm", "fault.inject", "fault.effect", "fault.heal", "fault.healed", "fault.close",
     ]  # fmt: skip
-    armed, healed = trial[1], trial[5]
+    armed = trial[1]
+    healed = trial[5]
     assert (armed.data["seconds"], len(armed.data["nodes"])) == (25.0, 5)
     assert healed.mono - trial[2].mono < 25 * SECOND
     assert "fault.fired" not in kinds(run)

@@ -30,7 +30,13 @@ from tests.support.spared_site import SPARE
 from tests.support.whole_run import Place
 
 SITE = "site.yml"
-ACCEPTED, REJECTED, CRASHED, WRONG_INPUT, NO_TEST, NOT_PROVEN, DIRTY = 0, 1, 3, 4, 5, 6, 7
+ACCEPTED = 0
+REJECTED = 1
+CRASHED = 3
+WRONG_INPUT = 4
+NO_TEST = 5
+NOT_PROVEN = 6
+DIRTY = 7
 NOTHING_DUE = "and nothing was touched"
 PAUSE = 300
 """Seconds until the administrator types the next command."""
@@ -49,7 +55,8 @@ def {name}(site):
 
 class Administrator:
     def __init__(self, case: Case, here: Place) -> None:
-        self._case, self._here = case, here
+        self._case = case
+        self._here = here
         self._has_tried_defect = False
         self._must_keep_running = neighbours.with_untried_changes(case)
         self._may_refuse = False
@@ -87,7 +94,8 @@ class Administrator:
 
     def _equipped(self, inventory: dict[str, Any]) -> dict[str, Any]:
         """Type ``pveha check`` on the stock site. Return its block ``simulator`` once the advice has been followed."""
-        lacks, simulator = self._case.site.lacks, inventory["simulator"]
+        lacks = self._case.site.lacks
+        simulator = inventory["simulator"]
         self._write(inventory | {"simulator": lacking(simulator, lacks)})
         ended = self._here.type("check", SITE)
         self._log("the check", ended.output)
@@ -101,7 +109,8 @@ class Administrator:
             assert not found, "\n".join(found)
 
     def _run(self) -> None:
-        words, watching = ("run", SITE, *_selection(self._case)), watch(self._here.folder)
+        words = ("run", SITE, *_selection(self._case))
+        watching = watch(self._here.folder)
         code = self._type_first(*words)
         if self._case.defect:
             self._require_caught(watching.command(words, code, ""))
@@ -131,7 +140,8 @@ class Administrator:
             raise Broken([Violation("unsafe-fault", text) for text in harms])
 
     def _update(self) -> None:
-        case, install = self._case, ("touch", UPDATED)
+        case = self._case
+        install = ("touch", UPDATED)
         command = ("sh", "-c", f"test {{node}} != {case.node} && touch {UPDATED}") if case.node else install
         update = ("update", SITE, *["--if-due"] * case.if_due)
         if case.begins_with:
@@ -160,7 +170,8 @@ class Administrator:
 
     def _has_outdated_node(self) -> bool:
         """Return whether the command has failed for good on one node, after it updated another."""
-        folder, failing = self._here.folder, self._case.node
+        folder = self._here.folder
+        failing = self._case.node
         if not failing or (folder / UPDATED.format(node=failing)).exists():
             return False
         return any(folder.glob(UPDATED.format(node="*")))
@@ -182,8 +193,10 @@ class Administrator:
 
     def _plant(self) -> list[str]:
         """Write the files of the case's own defects, and return the inventory's list."""
-        case, defects = self._case, []
-        updating, folder = case.command == "update", "Path(__file__).parent"
+        case = self._case
+        defects = []
+        updating = case.command == "update"
+        folder = "Path(__file__).parent"
         if case.current:
             (self._here.folder / UPDATED.format(node=case.current)).touch()
         if updating:

@@ -126,7 +126,8 @@ class Lots:
 
 def draw_case(seed: int) -> Case:
     """Return the case of that seed. A defect is written for the usual design, and for a site without neighbours."""
-    case, lots = _usual_case(seed), Lots(seed)
+    case = _usual_case(seed)
+    lots = Lots(seed)
     if case.defect:
         return case
     if lots.happens("has a design", 0.7) and lots.may_draw(designs.MARK):

@@ -65,7 +65,8 @@ def draw(seed: int) -> DrawnSite:
     if "shutdown policy" in defects:
         simulator["shutdown_policy"] = "conditional"
     if "Ceph flag" in defects:
-        inventory["ceph"], simulator["ceph"] = {}, {}
+        inventory["ceph"] = {}
+        simulator["ceph"] = {}
     inventory["objectives"]["tiers"]["gold"] |= {"rto": "10 min", "rpo": "1 h"}
     return DrawnSite(inventory, defects)
 

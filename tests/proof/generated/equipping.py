@@ -24,7 +24,8 @@ def after_advice(lacks: Mapping[str, list[str]], output: str) -> dict[str, list[
     """Return what each node still lacks once the command in that output has been run."""
     if (advice := _ADVICE.search(output)) is None:
         return dict(lacks)
-    nodes, packages = advice[1].split(", "), advice[2].split()
+    nodes = advice[1].split(", ")
+    packages = advice[2].split()
     return {
         node: [program for program in programs if node not in nodes or PACKAGES[program] not in packages]
         for node, programs in lacks.items()

@@ -130,7 +130,8 @@ class FirstAcceptance:
         """No plan can know a boot's time, so a measurement may add that gap. The forks must bear it out."""
         slow = set()
         for guest in (self._record().get("come_back") or {}).get("guests", ()):
-            sid, may_be_late = guest["guest"], guest.get("boot") and guest.get("in_time") == "maybe"
+            sid = guest["guest"]
+            may_be_late = guest.get("boot") and guest.get("in_time") == "maybe"
             if may_be_late and reality.trials.until_last_service(sid) > _SLOW * reality.rto(sid):
                 slow.add(sid)
         return slow
@@ -147,13 +148,15 @@ class FirstAcceptance:
                 int(name.removeprefix("port ")) for name in boot.get("lacked_alone", ()) if name[:5] == "port "
             }
             if not closed:
-                closed, truly_closed = lacked_alone, in_copy
+                closed = lacked_alone
+                truly_closed = in_copy
             if closed and closed == truly_closed[guest["guest"]]:
                 lacking.add(guest["guest"])
         return lacking
 
     def _seen_to_need_guests(self) -> set[str]:
-        true_needs, needing = self.site.call(needs_by_guest), set()
+        true_needs = self.site.call(needs_by_guest)
+        needing = set()
         for guest in (self._record().get("come_back") or {}).get("guests", ()):
             found = set((guest.get("boot") or {}).get("group", {}).get("needs", ()))
             if found and found == true_needs[guest["guest"]]:
@@ -189,7 +192,8 @@ def seconds_played(world: World) -> float:
 
 def ports_that_stay_closed(world: World) -> tuple[dict[str, set[int]], dict[str, set[int]]]:
     """Return each guest's ports that don't open after its restart, and those that don't open in a copy on its own."""
-    in_restart, in_copy = {}, {}
+    in_restart = {}
+    in_copy = {}
     for guest in world.guests.values():
         services = guest.spec.services
         in_restart[guest.sid] = {service.port for service in services if service.starts != "yes"}

@@ -28,7 +28,8 @@ from tests.proof.generated.healthy_site import Site
 from tests.support.warm_start import Ended, run
 from tests.support.whole_run import Place
 
-REAL, COPY = "site.yml", "site.rehearsal.yml"
+REAL = "site.yml"
+COPY = "site.rehearsal.yml"
 PRESETS = {"quick": ("--pveha-preset", "quick"), "night": ("--pveha-scope", "covering")}
 LIMIT = 4 * 3600
 """Real seconds after which a command hangs."""
@@ -59,7 +60,8 @@ class Night:
 
 def planned(site: Site, here: Place, preset: str) -> Plan:
     """Describe the site, add objectives and the printed consent, and plan."""
-    played, real = here.folder / "played.yml", here.folder / REAL
+    played = here.folder / "played.yml"
+    real = here.folder / REAL
     played.write_text(json.dumps(site.inventory(), indent=1))
     with pytest.MonkeyPatch.context() as patch:
         for name in ("PVEHA_RUNTIME", "PVEHA_STATE"):

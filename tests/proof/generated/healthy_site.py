@@ -183,7 +183,8 @@ def _storages(site: Site, chance: Random) -> None:
     }
     weights = {"nas": 3, "lun": 1, "array": 2, ZFS: 3}
     if len(site.nodes) >= 3 and site.simulator["link_speed"] >= 10_000:
-        kinds["vms"], weights["vms"] = {"type": "rbd"}, 6
+        kinds["vms"] = {"type": "rbd"}
+        weights["vms"] = 6
     names = dict.fromkeys(weighted(chance, weights) for _ in range(chance.choice((1, 1, 2, 3))))
     site.simulator["storages"] = {name: kinds[name] for name in names}
     if "vms" in names:
@@ -194,8 +195,10 @@ def _storages(site: Site, chance: Random) -> None:
 def _guests(site: Site, chance: Random) -> None:
     count = chance.randint(*weighted(chance, {(0, 2): 2, (3, 8): 10, (9, 20): 5, (21, 40): 2, (41, 80): 1}))
     idle = chance.sample(list(site.nodes), chance.randint(1, len(site.nodes) // 2)) if chance.random() < 0.3 else []
-    under_ha, containers = chance.choice((0.4, 0.7, 1.0)), chance.choice((0.0, 0.3, 0.3, 0.8))
-    with_agent, reachable = chance.choice((0.5, 0.9, 1.0)), chance.choice((0.0, 0.7, 1.0, 1.0))
+    under_ha = chance.choice((0.4, 0.7, 1.0))
+    containers = chance.choice((0.0, 0.3, 0.3, 0.8))
+    with_agent = chance.choice((0.5, 0.9, 1.0))
+    reachable = chance.choice((0.0, 0.7, 1.0, 1.0))
     sizes = (1, 2, 2, 4, 4, 4, 8, 8, 16, 32, 64, 128, 256)[: chance.choice((6, 9, 13))]
     guests = site.simulator["guests"] = []
     for number in sorted(chance.sample(range(100, 400), count)):

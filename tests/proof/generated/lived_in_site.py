@@ -33,7 +33,8 @@ _FOR_THE_HOST = 2
 _LEFT_FREE = 2
 """GiB of the fullest node."""
 _SHARES = (0.45, 0.55, 0.66, 0.7, 0.75, 0.75)
-_DRAWS, _MOST_PLAYED = 100, 8
+_DRAWS = 100
+_MOST_PLAYED = 8
 
 
 @dataclass(frozen=True)
@@ -153,11 +154,14 @@ def _overload(site: Site) -> float:
 
 def _lived_in_guests(site: Site, count: int, chance: Random) -> None:
     """One of them is the large database."""
-    containers, with_agent = chance.choice((0.0, 0.2, 0.4)), chance.choice((0.6, 0.8, 0.95))
-    on_local_disks, reachable = chance.choice((0.0, 0.2, 0.5)), chance.choice((0.7, 1.0, 1.0))
+    containers = chance.choice((0.0, 0.2, 0.4))
+    with_agent = chance.choice((0.6, 0.8, 0.95))
+    on_local_disks = chance.choice((0.0, 0.2, 0.5))
+    reachable = chance.choice((0.7, 1.0, 1.0))
     guests: list[Block] = []
     for number in chance.sample(range(100, 400), count):
-        is_database, ha = not guests, len(guests) % 3 != 1
+        is_database = not guests
+        ha = len(guests) % 3 != 1
         states = {"started": 17, "stopped": 2, "template": 0 if ha else 2}
         state = "started" if is_database else weighted(chance, states)
         is_local = not ha and chance.random() < on_local_disks

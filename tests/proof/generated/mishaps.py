@@ -98,7 +98,9 @@ class Scene:
     """What a mishap may use."""
 
     def __init__(self, site, planned: Mishap, folder: Path, *, updating: bool) -> None:
-        self.site, self.folder, self.updating = site, folder, updating
+        self.site = site
+        self.folder = folder
+        self.updating = updating
         self.chance = Random(f"mishap {planned.seed}")
         self.planned = planned
         self.node = site.nodes[0]
@@ -146,7 +148,9 @@ class _Progress:
     """How far the first run has come, by its journal."""
 
     def __init__(self, folder: Path) -> None:
-        self._folder, self._journal, self._read = folder, None, 0
+        self._folder = folder
+        self._journal = None
+        self._read = 0
         self._unfinished: set[str] | None = None
         self._is_returning = False
 
@@ -183,7 +187,8 @@ def _at_the_first_call(is_due: Callable[[_Progress], bool]) -> Callable[[Scene, 
     """Act before the API answers. After a pause, the run's last look at the site might be over."""
 
     def arm(scene: Scene, act: Callable[[], None]) -> None:
-        progress, has_acted = _Progress(scene.folder), False
+        progress = _Progress(scene.folder)
+        has_acted = False
 
         def look(lost: str, method: str, path: str) -> str:
             nonlocal has_acted
@@ -212,8 +217,11 @@ PHASES = {
 
 def plant(site, planned: Mishap, folder: Path, *, updating: bool) -> None:
     """Let the mishap happen at its step, or in its phase."""
-    scene, act = Scene(site, planned, folder, updating=updating), MISHAPS[planned.name].act
-    homes, last, steps = {}, set(), 0
+    scene = Scene(site, planned, folder, updating=updating)
+    act = MISHAPS[planned.name].act
+    homes = {}
+    last = set()
+    steps = 0
 
     def count() -> bool:
         nonlocal last, steps
@@ -245,7 +253,8 @@ def _on_each_move(scene: Scene, moved) -> None:
 
     def look() -> None:
         for guest in scene.production:
-            source, target = places[guest.vmid], guest.config_node
+            source = places[guest.vmid]
+            target = guest.config_node
             if source != target and target in guest.processes:
                 places[guest.vmid] = target
                 moved(guest, source, target)
@@ -308,7 +317,8 @@ def migration_shakes_corosync(scene: Scene) -> None:
 @mishap(2.0, needs_live_migration=True)
 def guest_is_harmed_later(scene: Scene) -> None:
     """A guest freezes or dies one to five minutes after its move, if it is still there."""
-    site, seconds = scene.site, scene.chance.randint(60, 300)
+    site = scene.site
+    seconds = scene.chance.randint(60, 300)
     harm = scene.chance.choice((site.kill_guest, lambda guest: _freeze(site, guest)))
 
     def harm_if_there(guest, target: str) -> None:
@@ -328,7 +338,8 @@ def guest_is_harmed_later(scene: Scene) -> None:
 @mishap(needs_boot=True)
 def node_stays_dead(scene: Scene) -> None:
     """The node dies just after each boot. During the hook itself, its daemons would still be started afterwards."""
-    site, node = scene.site, scene.node
+    site = scene.site
+    node = scene.node
 
     def die() -> None:
         scene.strike(node=node.name)
@@ -340,7 +351,9 @@ def node_stays_dead(scene: Scene) -> None:
 @mishap(needs_boot=True)
 def node_comes_back_deaf(scene: Scene) -> None:
     """After the node's next boot, nobody reaches the guests that run on it."""
-    site, node, boot = scene.site, scene.node, scene.node.boot_id
+    site = scene.site
+    node = scene.node
+    boot = scene.node.boot_id
     site.replace("guest_reachable", lambda reached, guest, on: reached and (on is not node or node.boot_id == boot))
     site.on("node_booted", lambda booted: booted is node and scene.strike(node=node.name))
 
@@ -348,7 +361,9 @@ def node_comes_back_deaf(scene: Scene) -> None:
 @mishap(needs_boot=True)
 def node_comes_back_with_less_memory(scene: Scene) -> None:
     """After the node's next boot, its largest guest no longer fits."""
-    site, node, boot = scene.site, scene.node, scene.node.boot_id
+    site = scene.site
+    node = scene.node
+    boot = scene.node.boot_id
     left = max(guest.spec.uses for guest in scene.production if guest.spec.node == node.name)
     site.replace("node_memory", lambda size, one: left if one is node and node.boot_id != boot else size)
     site.on("node_booted", lambda booted: booted is node and scene.strike(node=node.name))
@@ -388,7 +403,8 @@ def runner_is_cut_off(scene: Scene) -> None:
 @mishap(2.0, passes=True, phases=("return",))
 def runner_sleeps(scene: Scene) -> None:
     """A laptop is suspended, or a VM paused. Its clock stands still, and its network may need a moment afterwards."""
-    seconds, offline = scene.chance.choice((20, 55, 180)), scene.chance.choice((0, 8))
+    seconds = scene.chance.choice((20, 55, 180))
+    offline = scene.chance.choice((0, 8))
     scene.strike()
     scene.site.world.witness.write.__self__.suspend_controller(seconds)
     if offline:

@@ -31,7 +31,8 @@ def ends_with_0(site: Site, plan: Plan, night: Night) -> Iterator[str]:
     known = {*site.nodes, *(guest["id"] for guest in site.guests)}
     families = {fault.__name__: fault.family for fault in by_kind().values()}
     for line in (line for line in night.journal if line.kind == "fault.plan"):
-        params, family = line.data["params"], families[line.data["type"]]
+        params = line.data["params"]
+        family = families[line.data["type"]]
         target = next((params[key] for key in ("sid", "node") if params.get(key) in known), None)
         if not grants(plan.inventory, target=target, fault=family):
             yield f"the consent doesn't grant {line.data['type']} on {target} in {line.test}"

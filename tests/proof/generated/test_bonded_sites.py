@@ -18,7 +18,8 @@ from tests.support.renewed_site import newest_record
 pytestmark = pytest.mark.proof
 
 NODES = ["pve1", "pve2", "pve3"]
-WEB, WIKI = {"id": "vm:101", "node": "pve1"}, {"id": "vm:102", "node": "pve2", "vlan": 20}
+WEB = {"id": "vm:101", "node": "pve1"}
+WIKI = {"id": "vm:102", "node": "pve2", "vlan": 20}
 IN_A_VNET = {"id": "vm:102", "node": "pve2", "settings": {"net0": "virtio=BC:24:11:00:00:66,bridge=office"}}
 ALL = ["guest", "corosync0", "corosync1"]
 

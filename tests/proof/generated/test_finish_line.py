@@ -67,7 +67,8 @@ class Owner:
     """Types what the last ``pveha acceptance`` has printed, and pastes each consent that a plan proposes."""
 
     def __init__(self, here: LastingSite, inventory: dict[str, Any]) -> None:
-        self._here, self._inventory = here, inventory
+        self._here = here
+        self._inventory = inventory
         self._record: str | None = None
         """The output of ``pveha acceptance``, unless another command has followed it."""
         self.typed: list[list[str]] = []

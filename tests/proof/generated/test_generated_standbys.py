@@ -40,7 +40,8 @@ class Case:
 
 def draw(seed: int) -> Case:
     """Return a standby. Every tenth has 40 guests."""
-    chance, case = Random(f"standby {seed}"), Case()
+    chance = Random(f"standby {seed}")
+    case = Case()
     nodes = [f"pve{number}" for number in range(1, chance.choice((1, 1, 2, 3)) + 1)]
     count = 40 if seed % 10 == 0 else chance.choice((2, 3, 4, 5, 7, 12))
     sids = [f"{chance.choice(('vm', 'vm', 'ct'))}:{number}" for number in chance.sample(range(100, 160), count)]
@@ -61,7 +62,9 @@ def draw(seed: int) -> Case:
     if count > 7 or chance.random() < 0.7:
         standby["order"] = databases
 
-    tiers, waiting, pace = {}, 0, chance.choice((40, 60, 300))
+    tiers = {}
+    waiting = 0
+    pace = chance.choice((40, 60, 300))
     for tier in TIERS:
         members = [sid for sid in sids if guests[sid]["tier"] == tier]
         waiting += len(members)

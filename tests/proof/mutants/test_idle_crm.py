@@ -15,10 +15,8 @@ pytestmark = pytest.mark.usefixtures("file_in_process")
 
 @pytest.mark.slow
 def test_a_cluster_before_its_first_guest_is_ready_and_its_links_are_tested() -> None:
-    link, of_ha = (
-        "test_slow_and_lossy_link",
-        ("test_power_loss_of_one_node", "test_killed", "rolling_restart", "pair_cut"),
-    )
+    link = "test_slow_and_lossy_link"
+    of_ha = ("test_power_loss_of_one_node", "test_killed", "rolling_restart", "pair_cut")
     with whole_run.place() as here:
         inventory = here.inventory({"guests": []}, guests=[], links=2)
         outcome = whole_run.run(inventory, here, "-k", " or ".join((link, *of_ha)))

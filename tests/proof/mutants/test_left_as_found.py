@@ -55,7 +55,8 @@ def test_what_does_not_come_back_with_its_node_is_missed() -> None:
     outcome, _ = played(blocks, guests=[on_the_pool], defects=["thin-pool-lost-at-boot", "mon-stays-away"])
     victim = next(line.data["params"]["node"] for line in outcome.journal if line.kind == "fault.plan")
     left = ", ".join(sorted({"pve1", "pve2", "pve3"} - {victim}))
-    mon, pool = f"Ceph mons in quorum: pve1, pve2, pve3 → {left}", f"storage local-lvm on {victim}: active → not active"
+    mon = f"Ceph mons in quorum: pve1, pve2, pve3 → {left}"
+    pool = f"storage local-lvm on {victim}: active → not active"
     assert outcome.test("other-1")["verdict"] == "dirty", outcome.output
     assert f"return to its earlier state within 6 min. Last seen: {mon}" in outcome.test("other-1")["reason"]
     assert outcome.verdict["left"]["differences"][:2] == [mon, pool]

@@ -460,9 +460,12 @@ DIRECT = (
 
 # --- shown by other tests ---------------------------------------------------------------------------------------------
 
-ARMING, SAFETY = ("tests/simulated/plugin/test_plugin_arming.py", "tests/proof/crash/test_safety.py")
-UNIT, DOOR = "tests/unit/faults/test_crash.py", "tests/proof/mutants/test_preflights.py"
-CORD, NESTED = "tests/unit/faults/test_pulled_cords.py", "tests/proof/crash/test_nested.py"
+ARMING = "tests/simulated/plugin/test_plugin_arming.py"
+SAFETY = "tests/proof/crash/test_safety.py"
+UNIT = "tests/unit/faults/test_crash.py"
+DOOR = "tests/proof/mutants/test_preflights.py"
+CORD = "tests/unit/faults/test_pulled_cords.py"
+NESTED = "tests/proof/crash/test_nested.py"
 DEAD_MEN = "tests/unit/faults/test_dead_man_script.py"
 SWITCH = "tests/unit/faults/test_switches.py"
 ISOLATED = "tests/unit/faults/test_isolation.py"
@@ -471,10 +474,8 @@ CEPH = "tests/unit/faults/test_ceph.py::test_what_could_go_wrong_is_not_begun"
 SAN = "tests/unit/faults/test_storage_paths.py"
 DESIGN = "tests/proof/mutants/test_ruled_out.py"
 SPARED = "tests/simulated/plugin/test_production.py"
-MOVES, UNDOS = (
-    "tests/simulated/staging/moves/test_guarded_moves.py",
-    "tests/simulated/staging/moves/test_undo_of_changes.py",
-)
+MOVES = "tests/simulated/staging/moves/test_guarded_moves.py"
+UNDOS = "tests/simulated/staging/moves/test_undo_of_changes.py"
 CLOSED = "tests/simulated/faults/test_closed_network.py"
 BESIDE = "tests/unit/acceptance/test_beside_other_runs.py"
 ELSEWHERE = {

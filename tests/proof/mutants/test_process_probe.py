@@ -31,7 +31,8 @@ def claims(test: dict[str, Any], measure: str) -> dict[str, str]:
 def test_an_agent_probe_of_a_vm_without_an_agent_observes_its_process() -> None:
     """Earlier versions of `pveha init` wrote such probes."""
     with whole_run.place() as here:
-        inventory, only = site(here, "agent"), ("-k", "(test_killed or test_migrated) and 104")
+        inventory = site(here, "agent")
+        only = ("-k", "(test_killed or test_migrated) and 104")
         plan = whole_run.ended(inventory, here, *only, "--pveha-plan")
         outcome = whole_run.run(inventory, here, *only)
     assert (plan.returncode, outcome.exit_code) == (0, 0), outcome.output

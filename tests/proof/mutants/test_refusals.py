@@ -443,7 +443,8 @@ def test_after_the_short_cut_the_site_is_asked_again() -> None:
     asked: list[Reach] = []
     with whole_run.place() as here, at_home(here):
         run = opened(here, here.inventory(many(5), guests=[]))
-        process, interlock = here.site_process(), run.guard.interlock
+        process = here.site_process()
+        interlock = run.guard.interlock
 
         def backup_begins(reach: Reach, standing: Sequence[Reach]) -> SiteSurvey:
             asked.append(reach)

@@ -70,7 +70,8 @@ def why_rejected(here: whole_run.Place, done: Ended) -> str:
 @pytest.mark.proof
 @pytest.mark.parametrize("name", REGRESSIONS)
 def test_quick_run(name: str) -> None:
-    said, expected = failures(name, "--preset", "quick"), REGRESSIONS[name].finds
+    said = failures(name, "--preset", "quick")
+    expected = REGRESSIONS[name].finds
     assert bool(said) == bool(expected), said
     assert expected in said
 
@@ -79,6 +80,7 @@ def test_quick_run(name: str) -> None:
 @pytest.mark.parametrize("name", [name for name, one in REGRESSIONS.items() if not one.finds])
 def test_default_night(name: str) -> None:
     """The scope is a real site's default. A simulated one has a smaller default."""
-    said, expected = failures(name, "--pveha-scope", "covering"), REGRESSIONS[name].night_finds
+    said = failures(name, "--pveha-scope", "covering")
+    expected = REGRESSIONS[name].night_finds
     assert bool(said) == bool(expected), said
     assert expected in said

@@ -94,7 +94,8 @@ def accepted() -> Iterator[Sites]:
 def test_the_job_finds_it_or_the_record_names_it(accepted: Sites, name: str, where: str) -> None:
     site = accepted(site_with(REGRESSIONS[name]))
     with site.branch():
-        before, last = len(site.truth), site.latest
+        before = len(site.truth)
+        last = site.latest
         site.call(update_with_regression, name, PLANTED_ON[where])
         ended = site.type(*ACCEPTANCE, "--if-due", limit=LIMIT)
         assert not crashes(site.truth)

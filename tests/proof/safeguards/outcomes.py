@@ -13,7 +13,9 @@ import pytest
 RECORD = "SAFEGUARDS_RECORD"
 """The variable that names the file for the outcomes."""
 
-PASSED, FAILED, BROKEN = "passed", "failed", "broken"
+PASSED = "passed"
+FAILED = "failed"
+BROKEN = "broken"
 
 _BAD_CODE = (ImportError, NameError, SyntaxError)
 """These errors show a mistake in the replacement, and nothing about the safeguard."""

@@ -81,7 +81,8 @@ def test_no_power_is_cut_unless_the_bmc_is_the_nodes_own(seen: dict[str, str]) -
 
 
 def test_the_journal_has_a_fault_before_it_is_injected(monkeypatch: pytest.MonkeyPatch) -> None:
-    night, left = Night(), []
+    night = Night()
+    left = []
     inject = Maintenance.inject
 
     def note_and_inject(fault, observer):

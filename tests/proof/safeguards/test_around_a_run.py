@@ -47,7 +47,8 @@ def test_no_run_opens_while_an_earlier_one_is_unhealed(tmp_path: Path, monkeypat
     state = {"PVEHA_STATE": str(tmp_path / "state")}
     monkeypatch.setenv("PVEHA_STATE", state["PVEHA_STATE"])
     monkeypatch.setattr(SiteAccess, "enter", lambda *_: pytest.fail("the run goes on to the site"))
-    inventory, killed = load(INVENTORY), tmp_path / "20260102T030405Z-0a1b2c3d"
+    inventory = load(INVENTORY)
+    killed = tmp_path / "20260102T030405Z-0a1b2c3d"
     killed.mkdir()
     open_runs(inventory.key, state).add(killed)
     with pytest.raises(SiteDirty, match=killed.name):

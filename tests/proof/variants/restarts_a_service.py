@@ -12,7 +12,8 @@ def restarts_a_service(site):
     def restart(victim):
         if not done and (guests := [one for one in site.guests_on(site.after_node(victim)) if one.spec.ha]):
             done.append(victim)
-            guest, process = guests[0], next(iter(guests[0].processes.values()))
+            guest = guests[0]
+            process = next(iter(guests[0].processes.values()))
             site.after(30.0, partial(site.world.guest_acts.fall_silent, guest, process))
             site.after(40.0, partial(site.world.guest_acts.answer, guest, process))
 

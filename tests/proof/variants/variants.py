@@ -161,7 +161,8 @@ class Variant:
         """The tests that are about what this site has not."""
         if "standby" in self.blocks:
             return set(suite_tests()) - {TAKEOVER}
-        count, device = len(self.blocks.get("nodes", "123")), self.blocks.get("quorum_device")
+        count = len(self.blocks.get("nodes", "123"))
+        device = self.blocks.get("quorum_device")
         can_cut_mains = self.simulator.get("pdus") or "operator" in self.simulator
         absent = set() if can_cut_mains else {"nodes/test_physical_power_cut.py"}
         absent.add(TAKEOVER)
@@ -513,7 +514,8 @@ def play(inventory: Path, here: whole_run.Place, suite: str, *words: str) -> tup
     """Every suite, one, one test of it, or one of its roles, as a whole run on that site; and how long it took."""
     path, _, name = suite.partition("::")
     begin = time.monotonic()
-    where, limit = SUITES / (f"{path}::{name}" if name else path), LIMIT if suite != EVERY else ALL_SUITES_LIMIT
+    where = SUITES / (f"{path}::{name}" if name else path)
+    limit = LIMIT if suite != EVERY else ALL_SUITES_LIMIT
     done = whole_run.ended(inventory, here, *words, suites=where, limit=limit)
     if done.returncode == 5 and (out := OUT_OF_SCOPE.findall(done.output)):
         tests = [{"id": test, "verdict": "not applicable", "reason": reason} for test, reason in out]

@@ -45,7 +45,8 @@ def test_a_run_is_judged_again_with_the_package_that_it_used(bench: Bench) -> No
     """One test, because all of it needs the same run."""
     bench.suite(SUITE)
     package = install(bench, "1.0", MEASURE.format(0))
-    ran, shell = bench.armed("-m", "readiness", **package), Shell(bench.project, bench.env)
+    ran = bench.armed("-m", "readiness", **package)
+    shell = Shell(bench.project, bench.env)
     assert ran.test("test_orders")["verdict"] == "accepted", ran.text
 
     verify = ["verify", vouched_for(ran.folder)]

@@ -57,7 +57,8 @@ def test_a_copy_keeps_its_name_mac_and_vlan_on_the_closed_bridge(sid, name):
     assert bridges.nics(standby.world, standby.world.guests[9000]) == {}
     assert plugged_in(copy).ask(standby.observer).verdict == "no"
     assert start(standby, copy).status == 0
-    saved, now = standby.backups(sid)[0].config, standby.world.guests[9000].config
+    saved = standby.backups(sid)[0].config
+    now = standby.world.guests[9000].config
     assert (now["net0"], now[name], now["onboot"]) == (saved["net0"].replace("vmbr0", BRIDGE), saved[name], "0")
     assert plugged_in(copy).ask(standby.observer).verdict == "yes"
 

@@ -41,7 +41,8 @@ class Home(Standby):
         blocks = {"standby": None, "guests": [{"id": sid, "tier": "gold"}], "consent": consent}
         blocks["backup"] = {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "local-lvm"}}
         super().__init__(blocks, first_site=[], guests=[{"id": sid, "agent": False, **guest}])
-        self.gate, self.node = PlayingGate(self.world), self.world.nodes["pve1"]
+        self.gate = PlayingGate(self.world)
+        self.node = self.world.nodes["pve1"]
 
     @contextmanager
     def break_with(self, make, *arguments, **options):
@@ -111,7 +112,8 @@ def boot_of(home, copy, patience=400):
     clock = home.site.clock
     keep_apart(home.observer, copy)
     home.site.copies.start(copy.sid, copy.node, clock.deadline(10))
-    began, world_began = clock.now().mono, home.world.timeline.now
+    began = clock.now().mono
+    world_began = home.world.timeline.now
     home.observer.keep_looking = lambda: home.world.timeline.run_until(world_began + clock.now().mono - began)
     answer = boot_ends(replace(copy, patience=patience)).ask(home.observer)
     (line,) = BootLine.each(home.observer.written(BootLine.KIND))

@@ -29,7 +29,8 @@ def lrm(observer: Observer) -> Lrm:
 
 def begun(observer: Observer) -> tuple[Maintenance, Snapshot]:
     """The maintenance of a node that still has its guests, and the site before it."""
-    found, fault = take(observer), Maintenance(NODE)
+    found = take(observer)
+    fault = Maintenance(NODE)
     fault.inject(observer)
     while lrm(observer).state != "maintenance":
         observer.site.clock.sleep(0.5)
@@ -55,7 +56,8 @@ def test_the_node_does_it_by_itself_when_nobody_comes(observer: Observer) -> Non
     """What is armed on the node leaves maintenance, and restarts its LRM where that is stuck."""
     fault, _ = begun(observer)
     (own,) = (undo for undo in fault.dead_man(observer, "").undos if undo.node == NODE)
-    node, clock = observer.site.nodes[NODE], observer.site.clock
+    node = observer.site.nodes[NODE]
+    clock = observer.site.clock
     node.disk.write("/var/lib/pveha/undo.sh", "\n".join([*own.script, "true"]), clock.deadline(10))
     node.act(clock.deadline(600), "sh", "/var/lib/pveha/undo.sh")
     while lrm(observer).state == "wait_for_agent_lock":

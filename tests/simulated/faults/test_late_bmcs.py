@@ -33,7 +33,8 @@ from tests.support.in_process.host import Host
 from tests.support.moves_kit import CONSENT
 from tests.support.stretched_site import BLOCKS, PLAYED
 
-VICTIM, NAME = "pve3", "power-cut-1"
+VICTIM = "pve3"
+NAME = "power-cut-1"
 CUT = PowerCut(VICTIM)
 
 
@@ -98,7 +99,8 @@ def rack_with(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., Rack]]:
     ids=["late", "slow", "room", "peer"],
 )
 def test_the_bounds_of_a_cut_contain_the_truth(rack_with, fault: Fault, bmc: dict[str, Any]) -> None:
-    rack, losses = rack_with(**bmc), []
+    rack = rack_with(**bmc)
+    losses = []
     rack.on_loss(lambda: losses.append(rack.clock.now().mono))
     with rack.cut(fault):
         effect = rack.last_lines["fault.effect"]

@@ -17,7 +17,8 @@ from tests.support.site_kit import site
 def test_a_guest_that_holds_a_shutdown_up_is_stopped_after_a_stall(monkeypatch: pytest.MonkeyPatch) -> None:
     """Not by the mere passing of time: it may still leave. Then the node goes down, and comes back."""
     with site(monkeypatch, shutdown_policy="migrate", defects=["guest-cannot-migrate"]) as observer:
-        clock, cluster = observer.site.clock, observer.site.cluster
+        clock = observer.site.clock
+        cluster = observer.site.cluster
         node = observer.site.nodes["pve2"]
         fault = CleanReboot("pve2", node.boot_id(clock.deadline(10)))
         fault.inject(observer)
@@ -67,7 +68,8 @@ def test_a_node_that_goes_down_already_is_refused(monkeypatch: pytest.MonkeyPatc
 def test_conditions_of_planned_downtime_can_say_no(monkeypatch: pytest.MonkeyPatch) -> None:
     """A node that powers off under `conditional` is fenced, and its guests leave it; before that nothing is so."""
     with site(monkeypatch, shutdown_policy="conditional") as observer:
-        clock, victim = observer.site.clock, observer.site.nodes["pve2"]
+        clock = observer.site.clock
+        victim = observer.site.nodes["pve2"]
         guests = Guests(guest for guest in observer.site.guests if guest.preferred_node == "pve2")
 
         def said(condition: Condition) -> str:
@@ -90,7 +92,8 @@ def test_conditions_of_planned_downtime_can_say_no(monkeypatch: pytest.MonkeyPat
 def test_a_guest_that_left_without_a_fence_is_seen(monkeypatch: pytest.MonkeyPatch) -> None:
     """Moved by hand, it is elsewhere though no CRM took its node's lock."""
     with site(monkeypatch) as observer:
-        clock, victim = observer.site.clock, observer.site.nodes["pve2"]
+        clock = observer.site.clock
+        victim = observer.site.nodes["pve2"]
         observer.site.cluster.migrate("vm:103", "pve3", clock.deadline(10))
         clock.sleep(90)
         guests = Guests(guest for guest in observer.site.guests if guest.sid == "vm:103")

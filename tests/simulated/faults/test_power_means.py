@@ -13,7 +13,8 @@ from tests.support.whole_run import ROOT, Outcome
 
 SUITES = ROOT / "suites"
 NO_BMCS: dict[str, Any] = {"bmcs": [{"state": "absent"}], "boot_seconds": 60}
-FAILBACK, CRASH = SUITES / "nodes" / "test_failback.py", SUITES / "nodes" / "test_kernel_crash.py"
+FAILBACK = SUITES / "nodes" / "test_failback.py"
+CRASH = SUITES / "nodes" / "test_kernel_crash.py"
 
 
 def means(outcome: Outcome) -> list[str]:

@@ -73,7 +73,8 @@ class Lab:
 
     def __init__(self, version: str = "9.1.9", node: str | None = "pve1", **backup: Any) -> None:
         self.world = small_site(guests=GUESTS, backup={"storage": "pbs1", **backup}, token_acl=ROLES, version=version)
-        self.gate, self.volumes = PlayingGate(self.world), self.world.restores.volumes
+        self.gate = PlayingGate(self.world)
+        self.volumes = self.world.restores.volumes
         api = cast("PveApi", Api(self.world))
         terms = Restore(ids=(9000, 9009), storage="local-lvm", node=node)
         nodes = [node_of(self.gate, name) for name in self.world.nodes]
@@ -230,7 +231,8 @@ def test_drives_that_a_restore_handles_are_no_reason_to_refuse() -> None:
 def test_a_copy_with_a_volume_of_the_original_is_not_started() -> None:
     """The undo then frees only the restored disk, and the original keeps its own."""
     lab = Lab()
-    fault, theirs = lab.plan(), lab.plant("shared", number=101)
+    fault = lab.plan()
+    theirs = lab.plant("shared", number=101)
     lab.world.pbs.snapshots[0].config["scsi0"] = f"{theirs},product=Virtual disk"
     fault.inject(lab.observer)
     lab.gate.play(90)

@@ -14,7 +14,10 @@ from pytest_pveha.run.forecast.outlook import outlook
 from tests.support.provision_kit import Played
 
 NAME = "nas.example.org"
-ON_PVE1, ALSO_ON_PVE1, ON_PVE2, OUTSIDE = "10.99.0.53", "10.99.0.54", "10.99.0.55", "10.99.0.1"
+ON_PVE1 = "10.99.0.53"
+ALSO_ON_PVE1 = "10.99.0.54"
+ON_PVE2 = "10.99.0.55"
+OUTSIDE = "10.99.0.1"
 MAC = "bc:24:11:00:00:54"
 
 

@@ -62,7 +62,8 @@ def test_a_storage_on_the_nodes_needs_a_health_command(monkeypatch):
 
 @pytest.mark.slow
 def test_a_whole_mesh_and_a_healthy_storage_refuse_nothing(monkeypatch):
-    blocks, guests = {"storages": {"mirror": {"healthy": ["true"]}}}, [{"id": "vm:101", "storage": "mirror"}]
+    blocks = {"storages": {"mirror": {"healthy": ["true"]}}}
+    guests = [{"id": "vm:101", "storage": "mirror"}]
     with site_kit.site(monkeypatch, blocks, ceph=MESH, storages=DRBD, guests=guests) as observer:
         assert objections(observer) == {}
 
@@ -86,7 +87,8 @@ LVM_ON = "/dev/{0} {0}  disk   \n/dev/mapper/vg-vm--1 dm-3 {0} lvm   \n"
     ],
 )
 def test_a_storage_is_on_the_nodes_only_by_evidence(kind, keys, output, is_on_nodes):
-    storage, nodes = Defined("vault", kind, True, IMAGES, **keys), Nodes([fake_node(ssh=printed(output))])
+    storage = Defined("vault", kind, True, IMAGES, **keys)
+    nodes = Nodes([fake_node(ssh=printed(output))])
     assert ("vault" in storages_on_nodes([storage], nodes, ["n1", "192.0.2.1"])) is is_on_nodes
 
 

@@ -82,7 +82,9 @@ def test_a_ping_that_hangs_is_killed_before_the_next_one() -> None:
 def test_no_ping_is_sent_while_the_last_one_is_still_there(replied: bool) -> None:
     """No signal ends a process that waits for a hung disk."""
     host = Host()
-    host.guest.paused, host.unkillable, host.reachable = True, True, replied
+    host.guest.paused = True
+    host.unkillable = True
+    host.reachable = replied
     for _ in range(3):
         with pytest.raises((AgentAway, Unreachable)):
             host.ping()
@@ -107,7 +109,8 @@ def test_a_starting_container_is_as_old_as_its_oldest_process() -> None:
 
 def test_a_timer_that_has_done_its_work_is_no_loss() -> None:
     """It is "running" only while its service is. A service that stops is a loss, and so is a disabled timer."""
-    host, timer = Host(), "pve-daily-update.timer"
+    host = Host()
+    timer = "pve-daily-update.timer"
 
     def read() -> dict[str, dict[str, str]]:
         state, _ = configuration.read(host.node, CLOCK.deadline(20), proxmox=True, files=False)

@@ -22,7 +22,8 @@ from tests.support.fake_site import fake_api, reply
 from tests.support.ha_kit import Site, guest
 from tests.support.servers_kit import small_site
 
-HOUR, DAY = 60, 24 * 60
+HOUR = 60
+DAY = 24 * 60
 
 
 @cache

@@ -158,7 +158,8 @@ def test_changes_are_told_and_only_leaving_ha_warns_or_relaxes() -> None:
 
 
 def test_a_pasted_standing_consent_grants_its_plan_and_no_heir_of_a_number() -> None:
-    site, window = on_site(inventory(consent=CONSENT)), Window.parse("sat 22:00-04:00 Europe/Berlin")
+    site = on_site(inventory(consent=CONSENT))
+    window = Window.parse("sat 22:00-04:00 Europe/Berlin")
     scene = PlanScene("lab", ("pve1",), (PlacedGuest("ct:103", "wiki", "pve1", ha=True),), connected=True)
     price = downtime(["ct:103"], 400)
     document = replace(

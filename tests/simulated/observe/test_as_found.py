@@ -28,7 +28,8 @@ def observer(monkeypatch: pytest.MonkeyPatch) -> Iterator[Observer]:
 @pytest.mark.slow
 def test_a_guest_that_ha_has_just_started_is_found_running(observer: Observer) -> None:
     """The cluster calls it stopped until its node has reported; to have it stopped again would take for ever."""
-    clock, cluster = observer.site.clock, observer.site.cluster
+    clock = observer.site.clock
+    cluster = observer.site.cluster
     was = take(observer)
     node = was.guests["vm:103"].partition("@")[2]
     for state, becomes in (("stopped", "stopped"), ("started", "running")):
@@ -54,7 +55,9 @@ def test_who_leaves_a_site_has_no_connection_open(observer: Observer) -> None:
 @pytest.mark.slow
 def test_nodes_that_lost_power_together_are_not_back_before_ha_is(observer: Observer) -> None:
     """Until the dead master's lock has run out, two minutes, HA shows what it wrote before: each LRM active."""
-    nodes, clock, cluster = observer.site.nodes, observer.site.clock, observer.site.cluster
+    nodes = observer.site.nodes
+    clock = observer.site.clock
+    cluster = observer.site.cluster
     commands: tuple[PowerCommand, ...] = ("off", "on")
     for command in commands:
         for node in nodes:
@@ -70,9 +73,11 @@ def test_nodes_that_lost_power_together_are_not_back_before_ha_is(observer: Obse
 def test_ha_works_again_when_every_resource_has_settled(monkeypatch: pytest.MonkeyPatch) -> None:
     """After an LRM restart a stopped resource, in the inventory or not, is on its way for ten seconds longer."""
     with site(monkeypatch, guests=[{"id": "vm:901", "node": "pve1", "state": "stopped"}]) as observer:
-        clock, nodes = observer.site.clock, observer.site.nodes
+        clock = observer.site.clock
+        nodes = observer.site.nodes
         nodes["pve1"].units.restart("pve-ha-lrm", clock.deadline(60))
-        working, seen = upkeep.ha_working(nodes), set[str]()
+        working = upkeep.ha_working(nodes)
+        seen = set[str]()
         while working.ask(observer).verdict != "yes":
             seen.add(observer.site.cluster.manager(clock.deadline(10)).services["vm:901"].state)
             clock.sleep(1)

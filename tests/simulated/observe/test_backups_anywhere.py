@@ -99,7 +99,8 @@ def test_ha_guests_of_a_site_without_any_backup_are_named() -> None:
     ],
 )
 def test_init_names_the_storage_with_the_most_recent_backups(others: Any, stale: str, chosen: str) -> None:
-    world, draft = split(**others), Draft()
+    world = split(**others)
+    draft = Draft()
     for snapshot in world.pbs.on(stale):
         snapshot.time -= WEEK
     clock = observer_of(world).site.clock
@@ -182,7 +183,8 @@ def test_without_a_limit_a_backup_is_as_old_as_its_job_allows(
 def test_init_takes_the_allowed_age_from_the_job(
     monkeypatch: pytest.MonkeyPatch, job: dict[str, str], max_age: str | None
 ) -> None:
-    world, draft = with_job(monkeypatch, **job), Draft()
+    world = with_job(monkeypatch, **job)
+    draft = Draft()
     clock = observer_of(world).site.clock
     backup(Source(Access((), "", "", Path()), cast("Any", PlayedApi(world)), clock, nodes={}), draft)
     assert (draft.get("backup", "max_age"), draft.unread) == (max_age, {})

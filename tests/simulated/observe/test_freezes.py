@@ -68,7 +68,8 @@ def test_a_replication_explains_only_a_minute() -> None:
 )
 def test_a_task_explains_a_silence_while_it_runs(task: str, vmid: str, answer: str) -> None:
     played = site()
-    world, probe = played.world, AgentProbe(played.observer, SID)
+    world = played.world
+    probe = AgentProbe(played.observer, SID)
     opened = world.open_task(world.nodes["pve1"], task, vmid, "anna@pve")
     world.guests[101].processes["pve1"].agent_up = False
     first = answers(played, probe, 4)
@@ -81,7 +82,8 @@ def test_a_task_explains_a_silence_while_it_runs(task: str, vmid: str, answer: s
 @pytest.mark.slow
 def test_a_task_that_never_ends_hides_no_hung_guest() -> None:
     played = site()
-    world, probe = played.world, AgentProbe(played.observer, SID)
+    world = played.world
+    probe = AgentProbe(played.observer, SID)
     world.open_task(world.nodes["pve1"], "qmclone", "101", "anna@pve")
     world.guests[101].processes["pve1"].agent_up = False
     assert answers(played, probe, 700) == ["unknown", "bad"]
@@ -123,7 +125,8 @@ def test_only_a_thawed_agent_refuses_programs_for_good(guest_exec: bool) -> None
     played = site(guest_exec=guest_exec)
     replicate(played)
     played.gate.play(12.5)
-    agent, deadline = played.site.inside(SID, "pve1"), played.site.clock.deadline(30)
+    agent = played.site.inside(SID, "pve1")
+    deadline = played.site.clock.deadline(30)
     assert played.world.timeline.now < played.world.guests[101].processes["pve1"].frozen_until
     if guest_exec:
         assert run_program(agent, deadline, "true").status == 0

@@ -28,7 +28,8 @@ def test_outage(victim, nodes, faults, run):
 @pytest.mark.slow
 def test_a_run_in_one_checkout_is_no_concern_of_the_other(new_bench: Callable[[], Bench]) -> None:
     """Neither its hold on its site nor what it has broken there keeps anybody in the other one from working."""
-    here, other = new_bench(), new_bench()
+    here = new_bench()
+    other = new_bench()
     here.suite(OUTAGE)
     result = here.armed(OTHER=str(other.project / "sim.yml"))
     assert result.code == 0, result.text

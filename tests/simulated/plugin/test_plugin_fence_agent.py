@@ -32,7 +32,8 @@ sys.exit(2 if options["action"] == "status" and not on else 0)
 
 def fenced(here: Place, plugs: dict[str, str], *, sudo: bool = False) -> Path:
     """Return an inventory in which each node's agent switches the outlets of that node."""
-    agent, password = here.folder / "fence_simulated", here.folder / "password"
+    agent = here.folder / "fence_simulated"
+    password = here.folder / "password"
     agent.write_text(AGENT.format(python=sys.executable, secret=SECRET, sockets=f"{here.folder}/run/*/*/baton"))
     agent.chmod(0o700)
     password.touch(0o600)

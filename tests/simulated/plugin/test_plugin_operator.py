@@ -43,7 +43,8 @@ def test_an_answer_is_typed_at_the_terminal(bench: Bench) -> None:
     bench.suite(ASKS)
     environment = {**bench.env, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "WITHIN": LONG, "NO_COLOR": "1"}
     process, person = at_a_terminal(typed(bench), env=environment, cwd=bench.project)
-    shown, answered = "", False
+    shown = ""
+    answered = False
     while True:
         try:
             chunk = os.read(person, 4000).decode(errors="replace")

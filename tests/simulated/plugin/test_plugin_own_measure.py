@@ -32,7 +32,8 @@ def test_a_measure_of_ones_own_is_judged_and_told(bench: Bench) -> None:
     """The verdict has its value and unit, the reason says what a miss means, and terminal and page show its title."""
     bench.suite(OWN)
     done = bench.armed()
-    missed, met = done.test("[50]"), done.test("[70]")
+    missed = done.test("[50]")
+    met = done.test("[70]")
     assert (missed["verdict"], met["verdict"]) == ("rejected", "accepted"), done.text
     (claim,) = missed["claims"]
     assert (claim["measure"], claim["value"], claim["unit"]) == ("long_waits", 1, "count")

@@ -52,7 +52,8 @@ ONLY_PVE2_SUITS: dict[str, tuple[dict[str, Any], dict[str, Any], str]] = {
 
 def planned(here: Place, blocks: dict[str, Any], simulator: dict[str, Any], *words: str) -> tuple[str, dict[str, Any]]:
     """Return what a plan prints, and the targets of its tests. It grants all of them."""
-    file, inventory = here.folder / "plan.json", here.inventory(blocks, **{"guests": [], **simulator})
+    file = here.folder / "plan.json"
+    inventory = here.inventory(blocks, **{"guests": [], **simulator})
     done = whole_run.ended(inventory, here, *words, "--pveha-plan", f"--pveha-plan-json={file}")
     assert done.returncode == 0, done.output
     rows = json.loads(file.read_text())["tests"]
@@ -187,7 +188,8 @@ def test_the_consent_for_the_quick_preset_has_restores_and_storage() -> None:
 
 @pytest.mark.slow
 def test_one_option_restores_all_ha_guests_even_in_the_preset() -> None:
-    blocks, words = {**SITES["backups"][0], **ONE_EACH}, ("--pveha-preset=quick", "--pveha-restore-all")
+    blocks = {**SITES["backups"][0], **ONE_EACH}
+    words = ("--pveha-preset=quick", "--pveha-restore-all")
     with whole_run.place() as here:
         _, targets = planned(here, blocks, {}, *words, "-k", "restored")
     assert [*targets] == [f"test_restored_beside_itself[vm:{number}]" for number in (101, 102, 103)]
@@ -268,7 +270,8 @@ def test_a_test_with_the_name_of_one_of_ours_does_not_replace_it(words: list[str
     """The preset takes our test, and the scope doesn't take our test for a repetition of the other."""
     with whole_run.place() as here:
         (own := here.folder / "test_own.py").write_text(NAMESAKE.replace("power-cut", "mains-cut"))
-        file, inventory = here.folder / "plan.json", here.inventory(pdus=True)
+        file = here.folder / "plan.json"
+        inventory = here.inventory(pdus=True)
         words = [*words, str(whole_run.ROOT / "suites" / ours), "--pveha-no-connect", f"--pveha-plan-json={file}"]
         done = whole_run.ended(inventory, here, *words, "--pveha-plan", suites=own)
         assert done.returncode == 0, done.output

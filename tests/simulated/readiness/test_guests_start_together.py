@@ -15,7 +15,8 @@ from pytest_pveha.readiness.defaults import startup_ignored
 from pytest_pveha.run.forecast.outlook import outlook
 from tests.support.site_kit import site
 
-SHOP, DB = "vm:101", "vm:102"
+SHOP = "vm:101"
+DB = "vm:102"
 LISTED = {"guests": [{"id": SHOP, "tier": "gold"}, {"id": DB, "tier": "gold"}]}
 FOUR_NODES = {"nodes": {f"pve{number}": {} for number in range(1, 5)}}
 

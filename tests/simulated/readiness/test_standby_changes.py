@@ -46,7 +46,8 @@ def test_a_new_drive_ends_a_proof_if_its_data_has_no_backup(drive, limited):
 
 
 def test_an_application_loses_its_proof_if_it_overtakes_another_guest():
-    database, application = TakeoverTurn("vm:101"), TakeoverTurn("vm:103", command_passed=True)
+    database = TakeoverTurn("vm:101")
+    application = TakeoverTurn("vm:103", command_passed=True)
     assert not why_time_is_stale("vm:103", [database, application], [database, application], margin=100)
     assert why_time_is_stale("vm:103", [database, application], [application, database], margin=100)
 

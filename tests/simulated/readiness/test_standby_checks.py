@@ -230,7 +230,8 @@ def test_what_a_drill_cant_show_of_a_guest_warns(sid, settings, codes):
 def test_a_vm_that_works_without_its_promised_agent_isnt_called_dead(has_booted, age, verdict):
     standby = Standby()
     process = standby.world.guests[103].processes["pve1"]
-    process.agent_up, process.answering = False, has_booted
+    process.agent_up = False
+    process.answering = has_booted
     process.started_at = process.booted_at = standby.world.timeline.now - round(age * SECOND)
     copy = RestoredCopy("vm:103", "pve1", Guest("vm:101", "gold", None, ()), "", 0, Original.saved_as({"agent": "1"}))
     assert comes_up(copy).ask(standby.observer).verdict == verdict
@@ -320,7 +321,8 @@ def test_a_wrong_inventory_is_refused(blocks, error):
     ],
 )
 def test_a_drill_is_another_if_a_guest_is_restored_or_checked_differently(blocks, changed):
-    before, after = drills(inventory_of()), drills(inventory_of(blocks))
+    before = drills(inventory_of())
+    after = drills(inventory_of(blocks))
     assert [sid for sid in GUESTS if before[sid] != after[sid]] == changed
 
 
@@ -372,7 +374,8 @@ def test_init_doesnt_take_the_first_sites_server_for_the_copy(monkeypatch):
 
 def test_init_doesnt_take_a_stray_file_for_the_copy(monkeypatch):
     standby = Standby(backup={"others": {"nas": []}})
-    pbs, get = standby.world.pbs, standby.api.get
+    pbs = standby.world.pbs
+    get = standby.api.get
     stray = replace(standby.backups("vm:101")[0], time=standby.backups("vm:101")[0].time - 4 * DAY)
     stored = {"offsite": pbs.snapshots, "nas": [stray]}
     pbs.snapshots = [*pbs.snapshots, stray]

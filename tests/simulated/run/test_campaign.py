@@ -42,7 +42,8 @@ def steps(outcome: Outcome) -> dict[int, str]:
 @pytest.mark.proof
 def test_the_same_seed_draws_and_plays_the_same() -> None:
     """Two campaigns of one seed differ in nothing that counts; each scenario is judged, and what was not drawn told."""
-    first, second = drawn(), campaign(3, 11)
+    first = drawn()
+    second = campaign(3, 11)
     assert_same(first, second)
     assert first.verdict["verdict"] == "accepted (partial, simulated)", first.output
     assert list(steps(first)) == [1, 2, 3]
@@ -55,7 +56,8 @@ def test_the_same_seed_draws_and_plays_the_same() -> None:
 @pytest.mark.slow
 def test_one_step_is_repeated_alone() -> None:
     """The third step of that campaign is the same test of the same target, by its number."""
-    whole, alone = drawn(), campaign(3, 11, "--pveha-step", "3")
+    whole = drawn()
+    alone = campaign(3, 11, "--pveha-step", "3")
     assert steps(alone) == {3: steps(whole)[3]}
     assert alone.verdict["verdict"] == "accepted (partial, simulated)", alone.output
 
@@ -77,7 +79,8 @@ def test_a_long_campaign_gives_the_same_journal_twice() -> None:
             watch.check(typed, done.returncode, done.stdout + done.stderr)
             return whole_run.outcome_of(Ended(done.returncode, done.stdout, done.stderr), here)
 
-    first, second = played(), played()
+    first = played()
+    second = played()
     assert len(steps(first)) == LONG
     assert_same(first, second)
     assert first.verdict["verdict"] == "accepted (partial, simulated)", first.output[-4000:]

@@ -21,7 +21,8 @@ class NeverTested:
 
     def __init__(self, tasks=("qmdestroy", "qmcreate")):
         played = Played(guests=[local(111, name="payroll")])
-        self.site, world = played.site, played.world
+        self.site = played.site
+        world = played.world
         self.now = datetime.fromtimestamp(world.utc(), UTC)
         for kind in tasks:
             world.close_task(world.open_task(world.nodes[HOME], kind, "111", "root@pam"), "OK")
@@ -42,7 +43,8 @@ class NeverTested:
 )
 def test_the_tasks_show_a_reused_number_that_no_run_has_seen(tasks, strangers):
     site = NeverTested(tasks)
-    begin, while_it_was_off = site.now - 3 * HOUR, Seen(site.now - 2 * HOUR, guest=KnownGuest("vm:112"))
+    begin = site.now - 3 * HOUR
+    while_it_was_off = Seen(site.now - 2 * HOUR, guest=KnownGuest("vm:112"))
     assert site.strangers(begin) == site.strangers(begin, while_it_was_off) == strangers
     assert site.strangers(site.now + HOUR) == []
 
@@ -53,8 +55,10 @@ def proposal(at, guest, present=None):
 
 def test_a_proposal_says_for_which_guest_a_number_was_given():
     site = NeverTested()
-    begin, moved = site.now - 3 * HOUR, site.now + HOUR
-    first, second = proposal(begin, TESTBOX), proposal(site.now, KnownGuest("vm:111", "payroll"))
+    begin = site.now - 3 * HOUR
+    moved = site.now + HOUR
+    first = proposal(begin, TESTBOX)
+    second = proposal(site.now, KnownGuest("vm:111", "payroll"))
     assert site.strangers(moved, notes=[first]) == ["payroll"]
     assert site.strangers(moved, Seen(begin + HOUR), notes=[first]) == ["payroll"]
     assert site.strangers(begin, notes=[first, second]) == ["payroll"]
@@ -72,7 +76,8 @@ def test_a_proposal_that_nobody_has_pasted_allows_nothing():
 
 
 def test_a_proposal_is_noted_where_that_is_possible(tmp_path, monkeypatch):
-    site, inventory = NeverTested(), inventory_with()
+    site = NeverTested()
+    inventory = inventory_with()
     monkeypatch.setattr(consent_owners, "visited", lambda inventory, probes: nullcontext(site.site))
     note_proposal(inventory, tmp_path, ["all", "tag:test"], site.now)
     assert list(tmp_path.iterdir()) == []

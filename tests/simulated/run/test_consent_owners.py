@@ -85,7 +85,8 @@ class Reused:
 
     def __init__(self, *, with_tasks=True):
         played = Played(guests=[local(111, name="payroll")])
-        self.site, world = played.site, played.world
+        self.site = played.site
+        world = played.world
         self.now = datetime.fromtimestamp(world.utc(), UTC)
         for kind in ("qmdestroy", "qmcreate") if with_tasks else ():
             world.close_task(world.open_task(world.nodes[HOME], kind, "111", "root@pam"), "OK")
@@ -97,7 +98,8 @@ class Reused:
 
 def test_earlier_runs_say_for_which_guest_a_number_was_given():
     site = Reused()
-    begin, run = site.now - 3 * HOUR, site.now - 2 * HOUR
+    begin = site.now - 3 * HOUR
+    run = site.now - 2 * HOUR
     assert site.strangers(begin, Seen(run)) == ["payroll"]
     assert site.strangers(begin, Seen(run, granted_stops=["vm:111"])) == ["payroll"]
     # a run that has met the stranger doesn't make it the owner
@@ -106,7 +108,8 @@ def test_earlier_runs_say_for_which_guest_a_number_was_given():
 
 def test_an_entry_that_was_added_after_the_last_run_is_for_todays_guest():
     site = Reused()
-    begin, run = site.now - 3 * HOUR, site.now - 2 * HOUR
+    begin = site.now - 3 * HOUR
+    run = site.now - 2 * HOUR
     assert site.strangers(begin, Seen(run, granted_stops=[])) == []
     assert site.strangers(begin, Seen(run, recorded={})) == []
 

@@ -21,7 +21,8 @@ from tests.support import whole_run
 from tests.support.ordinary_site import site_to_accept
 from tests.support.warm_start import IN_PROCESS, run
 
-FEW, MORE = 6, 12
+FEW = 6
+MORE = 12
 PER_GUEST = 7
 """API requests and SSH commands that a guest with a restore may add."""
 UNITS_OF_A_CONTAINER = 2
@@ -37,8 +38,11 @@ STORAGES = "GET /storage [0]"
 
 
 def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
-    sent, parsed = Counter[str](), Counter[str]()
-    send, command, parse = PveApi._exchange, Ssh._send, JsonObject.__init__
+    sent = Counter[str]()
+    parsed = Counter[str]()
+    send = PveApi._exchange
+    command = Ssh._send
+    parse = JsonObject.__init__
 
     def counted_send(api: PveApi, line: Any, method: str, path: str, *words: Any, **named: Any) -> Any:
         sent[f"{method} {path}"] += 1
@@ -62,7 +66,8 @@ def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
 def counts_of_a_plan(guests: int) -> tuple[Counter[str], Counter[str]]:
     """Return how often each request was sent, and how often each object in a reply was parsed."""
     with whole_run.place() as here:
-        inventory, counts = here.folder / "site.yml", here.folder / "counts.json"
+        inventory = here.folder / "site.yml"
+        counts = here.folder / "counts.json"
         inventory.write_text(json.dumps(site_to_accept(3, guests)))
         counting = {"COUNTS": str(counts), "PYTEST_ADDOPTS": "-p tests.simulated.run.test_growth_of_a_plan"}
         words = ["plan", inventory.name, "--preset", "acceptance", "--consent", "-v"]

@@ -34,7 +34,8 @@ def test_a_guest_is_on_ceph_unless_its_disks_are_known_to_lie_elsewhere() -> Non
 )
 def test_a_cut_announces_the_guests_that_stop_writing(network: str, one_network: bool, cut_off: bool) -> None:
     played = hyperconverged(one_network=one_network)
-    site, world = played.site, played.world
+    site = played.site
+    world = played.world
     run = SimpleNamespace(site=site, observer=played.observer, break_with=lambda make, *_, **__: make("pveha-0-cut-1"))
     fault = ceph_network_cut(SimpleNamespace(run=run), site.nodes["pve1"], network)
 

@@ -38,7 +38,8 @@ def test_a_new_consent_withdraws_each_stop_of_a_guest_that_must_keep_running(tmp
     site = Moving(tmp_path)
     site.consent(clean_stops=["tag:lab", "tag:web"], stops_for_memory=["vm:110"], restart_once=["vm:110", "vm:111"])
     found = dict.fromkeys(("vm:110", "vm:111"), FoundGuest(UNDER_HA, tags=("lab",)))
-    inventory, document = keeping(site, "vm:110").with_found(found), run_plan(tests=(entry("test", ["pve1"]),))
+    inventory = keeping(site, "vm:110").with_found(found)
+    document = run_plan(tests=(entry("test", ["pve1"]),))
     new = proposed_consent(inventory, document, SCENE, ConsentRequest("quick", 600, datetime(2026, 6, 1, tzinfo=UTC)))
     assert (new.clean_stops, new.stops_for_memory, new.restart_once) == (("tag:web", "vm:111"), (), ("vm:111",))
     assert (inventory.may_restart, inventory.may_stop_for_memory) == ({"vm:111"}, set())
@@ -73,7 +74,8 @@ def test_the_plan_names_the_stops_that_a_new_consent_adds(tmp_path: Path) -> Non
 
     def lines(*allowed: str) -> list[str]:
         site.consent(clean_stops=list(allowed))
-        inventory, request = site.inventory(), ConsentRequest("quick", 600, datetime(2026, 6, 1, tzinfo=UTC))
+        inventory = site.inventory()
+        request = ConsentRequest("quick", 600, datetime(2026, 6, 1, tzinfo=UTC))
         return list(newly_stopped(inventory, proposed_consent(inventory, document, SCENE, request)))
 
     assert lines("ct:110") == [

@@ -46,7 +46,8 @@ OTHERS = sized(120, 40, "pve2"), sized(130, 40, "pve3")
 
 def offers_for(site: Moving, *keep_running: str) -> Offers:
     inventory = replace(site.inventory(), asked_for=Permissions(keep_running=frozenset(keep_running)))
-    observer, rates = Observer(site.site, lambda kind, data: None), Rates(live_scene(site.site), ["migrate"], {}, {})
+    observer = Observer(site.site, lambda kind, data: None)
+    rates = Rates(live_scene(site.site), ["migrate"], {}, {})
     return Offers(inventory, observer, Plan("covering", []), [REFUSED], rates, Pace(), only="pve1")
 
 

@@ -113,14 +113,16 @@ def test_a_simulated_site_proposes_no_shutdown_either(tmp_path: Path) -> None:
 def test_a_further_role_is_left_out_unless_its_stops_are_asked_for(tmp_path: Path) -> None:
     site = Moving(tmp_path, guest(120, "pve2", **LOCAL), guest(130, "pve3", kind="ct"))
     site.consent()
-    first, second = loss(site), loss(site, "other-2")
+    first = loss(site)
+    second = loss(site, "other-2")
     pins = pinned(site, first, second)
     assert (first.pin.node, first.pin.emptied, list(pins.left_out)) == ("pve1", True, [second])
     assert [one.node for one in pinned(site, first, second, asking=True).emptied] == ["pve1", "pve3"]
 
 
 def test_the_node_with_the_oldest_proof_is_taken_as_far_as_the_consent_allows(tmp_path: Path) -> None:
-    site, proven = Moving(tmp_path, guest(120, "pve2", kind="ct"), guest(130, "pve3")), list[str]()
+    site = Moving(tmp_path, guest(120, "pve2", kind="ct"), guest(130, "pve3"))
+    proven = list[str]()
     for _ in range(4):
         proven += chosen(site, proven=proven)
     assert proven == ["pve1", "pve3", "pve2", "pve1"]
@@ -229,7 +231,8 @@ def test_an_acceptance_loses_each_open_node_once_and_the_master_last(tmp_path, r
     site = Moving(tmp_path, guest(), guest(120, "pve2", **(LOCAL if stuck else {})), guest(130, "pve3"))
     tests = [loss(site, role) for role in (*roles, "crm-master")]
     for test in tests:
-        test.fixtures, test._kind_of_event = {EVENT}, None
+        test.fixtures = {EVENT}
+        test._kind_of_event = None
     pins = pinned(site, *tests, asking=True, proven=proven, master="pve1")
     assert [evacuation.node for evacuation in pins.emptied] == emptied
     assert [test.pin.node for test in tests if test not in pins.left_out] == emptied
@@ -248,7 +251,8 @@ def test_no_test_gets_a_node_for_which_the_master_may_not_be_changed(tmp_path, c
     site.consent(**consent)
     tests = [loss(site, role) for role in ("other-1", "other-2", "crm-master")]
     for test in tests:
-        test.fixtures, test._kind_of_event = {EVENT}, None
+        test.fixtures = {EVENT}
+        test._kind_of_event = None
     pins = pinned(site, *tests, granted=granted, proven=["pve1"], master="pve1")
     assert [evacuation.node for evacuation in pins.emptied] == emptied
     assert [test.role for test, why in pins.left_out.items() if cause in why.text] == ["crm-master"] * bool(cause)

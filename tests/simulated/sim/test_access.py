@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from pytest_pveha.sim.world.access import NO_ACCESS, AccessControl
 
-USER, TOKEN = "pveha@pve", "pveha@pve!run"
+USER = "pveha@pve"
+TOKEN = "pveha@pve!run"
 
 
 def access(*grants: tuple[str, str, str], propagate: bool = True) -> AccessControl:

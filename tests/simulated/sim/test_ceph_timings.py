@@ -228,7 +228,8 @@ def test_one_host_left_is_not_believed() -> None:
 def test_systemd_starts_an_osd_three_times() -> None:
     """Killed again and again it stays failed, and refuses a start until that is reset."""
     site = CephSite()
-    node, name = site.world.nodes["pve1"], "ceph-osd@0.service"
+    node = site.world.nodes["pve1"]
+    name = "ceph-osd@0.service"
     for _ in range(4):
         site.world.systemd.kill(node, name, "KILL")
         site.play(12)
@@ -271,7 +272,8 @@ def test_a_clock_that_is_off_is_told_of() -> None:
 def test_two_rooms_that_both_hear_the_tiebreaker_are_no_quorum_together() -> None:
     """The first room has the quorum; the other's mons have none, and its OSDs do not ask the tiebreaker."""
     site = CephSite(**STRETCHED)
-    world, ceph = site.world, site.ceph
+    world = site.world
+    ceph = site.ceph
     unheard(site, ("pve1", "pve3"), ("pve2", "pve4"))
     site.until(lambda: ceph.mons.quorum == ("pve1", "pve3", "arbiter"), 60)
     said = {name: ceph.mons.state(ceph.mons.all[name]) for name in ("pve1", "pve2", "pve3", "pve4")}
@@ -287,7 +289,8 @@ def test_two_rooms_that_both_hear_the_tiebreaker_are_no_quorum_together() -> Non
 def test_a_room_that_is_back_and_hears_the_tiebreaker_alone_takes_no_quorum_over() -> None:
     """Although it is the first: the other room goes on serving all data, and nothing of the first one takes part."""
     site = CephSite(**STRETCHED)
-    world, ceph = site.world, site.ceph
+    world = site.world
+    ceph = site.ceph
     for name in ("pve1", "pve3"):
         site.power_off(name)
     unheard(site, ("pve2", "pve4"), ("pve1", "pve3"))

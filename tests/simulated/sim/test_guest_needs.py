@@ -18,7 +18,9 @@ from tests.support.lasting_site import wait
 from tests.support.servers_kit import PlayingGate, told
 from tests.support.standby_kit import Standby
 
-SHOP, DATABASE, NAMES = 101, 102, 103
+SHOP = 101
+DATABASE = 102
+NAMES = 103
 NAS = "203.0.113.9"
 
 
@@ -88,7 +90,8 @@ class Copies(Standby):
         blocks = {"standby": None, "guests": [{"id": one["id"], "tier": "gold"} for one in guests], "consent": None}
         blocks["backup"] = {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "local-lvm"}}
         super().__init__(blocks, first_site=[], guests=guests)
-        self.gate, self.copies = PlayingGate(self.world), {}
+        self.gate = PlayingGate(self.world)
+        self.copies = {}
         for vmid in (SHOP, DATABASE, NAMES):
             with guest_restored(Faults(self), self.site.guests[f"vm:{vmid}"], connected=True) as copy:
                 wait(self.world, 60)
@@ -118,7 +121,8 @@ class Copies(Standby):
 
 def test_a_copy_shows_its_needs_a_layer_at_a_time_and_reaches_only_its_peers():
     group = Copies(services=needing("vm:103", "vm:102"), also_asks=[NAS])
-    names, database = group.address(NAMES), group.address(DATABASE)
+    names = group.address(NAMES)
+    database = group.address(DATABASE)
     assert {address: one.via for address, one in group.heard().asked.items()} == {names: "", NAS: GATEWAY}
     group.connect(NAMES, SHOP)
     assert database not in group.heard().asked

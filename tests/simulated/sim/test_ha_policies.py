@@ -63,7 +63,8 @@ def test_shutdown1(seed: int, policy: str) -> None:
 def test_shutdown4_the_master() -> None:
     """A master that is shut down gives its lock back: another one is master within 21 s of its end."""
     site = Site(*GUESTS)
-    victim, start = site.master, site.now
+    victim = site.master
+    start = site.now
     site.world.shutdown(victim, reboot=False)
     site.play(200)
     (released,) = site.said("voluntary release CRM lock", on=victim)
@@ -169,7 +170,8 @@ def test_a_container_is_relocated_away() -> None:
 def test_re_start_lrm(seed: int) -> None:
     """A restart of the LRM freezes its services until it is back; no guest stops and no watchdog bites."""
     site = Site(*GUESTS, seed=seed)
-    node, start = site.world.nodes["pve3"], site.now
+    node = site.world.nodes["pve3"]
+    start = site.now
     ended: list[float] = []
     daemons = site.world.systemd.daemons
     daemons.stop(node, "pve-ha-lrm", lambda: ended.append(site.now))
@@ -189,7 +191,8 @@ def test_re_start_lrm(seed: int) -> None:
 def test_stopping_the_crm_of_a_master() -> None:
     """A master that ends gives its lock back, and another is master within 20 s."""
     site = Site(*GUESTS)
-    start, victim = site.now, site.master
+    start = site.now
+    victim = site.master
     site.world.systemd.daemons.stop(site.world.nodes[victim], "pve-ha-crm")
     site.play(40)
     assert site.during(start, "master") <= 30

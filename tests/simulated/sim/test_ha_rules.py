@@ -117,7 +117,8 @@ def test_positive_affinity_in_recovery_and_migration() -> None:
 def test_partners_stay_where_they_went(how: str, home: bool) -> None:
     """Each finds the other elsewhere, which counts more than the way back; with a node of their own they go home."""
     rules = [affinity("positive", "vm:103", "vm:104"), *([pin("pve3", guests=("vm:103",))] if home else [])]
-    pair, alone = [guest(103, "pve3"), guest(104, "pve3")], guest(105, "pve3")
+    pair = [guest(103, "pve3"), guest(104, "pve3")]
+    alone = guest(105, "pve3")
     site = Site(*pair, alone, guest(101, "pve1"), guest(102, "pve2"), rules=rules, seed=3, shutdown_policy="migrate")
     if how == "maintenance":
         site.command("enable-node-maintenance pve3")

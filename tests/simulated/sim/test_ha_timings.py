@@ -53,7 +53,8 @@ def test_basic5_network_loss_of_the_master(seed: int) -> None:
     """The old master gives up and is reset; a new one fences and recovers at once; back, its service comes home."""
     rules = [{"name": f"home{n}", "affinity": "node", "guests": [f"vm:10{n}"], "nodes": [f"pve{n}"]} for n in (1, 2, 3)]
     site = Site(*THREE, seed=seed, rules=rules, boot_seconds=120)
-    victim, start = site.master, site.now
+    victim = site.master
+    start = site.now
     vmid = next(one.vmid for one in site.world.guests.values() if one.config_node == victim)
     site.world.cut_network(victim)
     site.play(60)
@@ -110,7 +111,8 @@ def test_basic4_network_comes_after_the_boot() -> None:
 def test_basic2_master_crashes_while_a_fence_is_pending(seed: int) -> None:
     """The node in state `fence` does not become master though it is back first; another one finishes the fence."""
     site = Site(*THREE, seed=seed, boot_seconds=5)
-    victim, master = site.slaves()[-1], site.master
+    victim = site.slaves()[-1]
+    master = site.master
     vmid = next(one.vmid for one in site.world.guests.values() if one.config_node == victim)
     start = site.cut(victim)
     while site.since(start, "fence", node=victim) is None:
@@ -308,7 +310,8 @@ def test_several_nodes_lost_with_quorum(seed: int) -> None:
 def test_a_killed_guest_is_started_within_a_round(seed: int) -> None:
     """0 to 10 s: its state stays `started`, no retry is counted, pid and start are new."""
     site = Site(*THREE, seed=seed)
-    start, old = site.now, site.world.guests[101].processes["pve1"].pid
+    start = site.now
+    old = site.world.guests[101].processes["pve1"].pid
     site.world.kill_guest(101, "pve1")
     site.play(30)
     assert site.during(start, "guest_process_start", vmid=101) <= 10.4

@@ -32,7 +32,8 @@ def test_forks_and_branches_leave_the_site_as_it_was():
 
 def test_nothing_happens_in_skipped_days_and_commands_know_the_date():
     with lasting_site(INVENTORY) as site:
-        before, began = site.truth, site.call(now)
+        before = site.truth
+        began = site.call(now)
         site.call(skip_days, 100)
         assert site.truth == before
         site.type("run", SITE, "suites/guests/test_each_guest.py::test_killed", healthy=True)

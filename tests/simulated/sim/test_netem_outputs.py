@@ -24,7 +24,8 @@ HOOK = ("eth1", 5405, True, (("10.99.0.12", 5405),))
 
 def simulated() -> dict[str, str]:
     """Return what a simulated node prints for the recorded commands, with the same delay."""
-    gate, ifb = PlayingGate(Site(guest(101, "pve1"), links=2).world), shaping.device(TAG)
+    gate = PlayingGate(Site(guest(101, "pve1"), links=2).world)
+    ifb = shaping.device(TAG)
     adding: Any = fake_node(act=lambda words: told(gate, words[-1]))
     delay = ("delay", f"{RECORDED['delay_ms']}ms", "0ms", "loss", "1%")
     shaping.add(adding, TAG, [HOOK], delay, LiveClock().deadline(9))
@@ -36,14 +37,16 @@ def simulated() -> dict[str, str]:
 
 @pytest.mark.parametrize("source", ["recorded", "simulated"])
 def test_real_and_simulated_outputs_read_alike(source: str) -> None:
-    outputs, deadline = RECORDED["outputs"] if source == "recorded" else simulated(), LiveClock().deadline(9)
+    outputs = RECORDED["outputs"] if source == "recorded" else simulated()
+    deadline = LiveClock().deadline(9)
 
     def node(when: str = "") -> Any:
         return fake_node(command=lambda words: outputs[when + re.sub(r"^timeout \d+ ", "", " ".join(words))])
 
     timeouts = ring_stats.timeouts(node())
     assert (timeouts.ping_interval, timeouts.ping_timeout) == (timeouts.token // 4, timeouts.token // 2)
-    before, after = ring_stats.stats(node()), ring_stats.stats(node("later: "))
+    before = ring_stats.stats(node())
+    after = ring_stats.stats(node("later: "))
     slow, calm = (after.links[2, link].round_trip_since(before.links[2, link]) or (0, 0) for link in (0, 1))
     assert calm[1] < 20 < RECORDED["delay_ms"] - 3 < slow[1] < RECORDED["delay_ms"] + 20
     assert after.used_since(before) == [(1, 0), (2, 0), (3, 0)]

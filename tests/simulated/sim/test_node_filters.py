@@ -115,7 +115,8 @@ def test_a_one_way_cut_parts_as_well(gate: PlayingGate, chains: str) -> None:
     gate.play(9)
     assert ring(gate, "pve3") == {3}
     assert ring(gate, "pve1") == {1, 2}
-    network, nodes = gate.world.network, gate.world.nodes
+    network = gate.world.network
+    nodes = gate.world.nodes
     heard = network.hears(nodes["pve1"], nodes["pve3"], "udp", 5405, 5405)
     assert heard == (chains == "from")
     assert network.hears(nodes["pve3"], nodes["pve1"], "udp", 5405, 5405) == (chains == "to")
@@ -143,7 +144,8 @@ def test_a_partition_in_halves_stops_everything() -> None:
 
 def test_whoever_asks_may_be_kept_out(gate: PlayingGate) -> None:
     """Requesters come from an address of their own, by which a node can refuse them a port and nobody else."""
-    nodes, network = gate.world.nodes, gate.world.network
+    nodes = gate.world.nodes
+    network = gate.world.network
     assert told(gate, "printenv SSH_CONNECTION", "pve3") == "10.99.200.1 50022 10.99.0.13 22\n"
     rule = "ip saddr { 10.99.200.1 } tcp dport 8006 counter drop"
     hook = "type filter hook input priority 0; policy accept;"
@@ -156,7 +158,8 @@ def test_whoever_asks_may_be_kept_out(gate: PlayingGate) -> None:
 
 def test_other_traffic_is_left_alone(gate: PlayingGate) -> None:
     """Rules for corosync's ports leave the API between nodes; rules without ports cut it too."""
-    nodes, network = gate.world.nodes, gate.world.network
+    nodes = gate.world.nodes
+    network = gate.world.network
     part(gate, ("pve3",), ("pve1", "pve2"))
     assert network.talks(nodes["pve1"], nodes["pve3"], 8006)
     for name in nodes:
@@ -242,11 +245,13 @@ def test_the_simulated_nft_lists_a_fault_s_rules_as_real_nft_does(gate: PlayingG
 @pytest.mark.parametrize("udp", [None, rules.KNET, (5405, 5405)])
 def test_our_rules_drop_corosync_only_as_it_arrives(gate: PlayingGate, tool: str, udp: tuple[int, int] | None) -> None:
     """A send that fails can keep knet off its links for a minute after the cut."""
-    node, world = fake(tool), gate.world
+    node = fake(tool)
+    world = gate.world
     rules.add(node, "pveha-0a1b2c3d-cut-1", rules.TrafficFilter((ADDRESS["pve2"],), udp), deadline=deadline())
     for words in node.typed:
         told(gate, shlex.join(words), given="".join(node.inputs))
-    one, other = world.nodes["pve1"], world.nodes["pve2"]
+    one = world.nodes["pve1"]
+    other = world.nodes["pve2"]
     assert not world.network.hears(one, other, "udp", 5405, 5405)
     assert world.network.hears(other, one, "udp", 5405, 5405)
     assert world.network.hears(other, one, "tcp", 40000, 22) is (udp is not None)

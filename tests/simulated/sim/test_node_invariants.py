@@ -26,7 +26,8 @@ def act(checked: Checked, what: str, number: int, other: int, unit: str) -> None
     """One thing done to one node, as its shell would do it."""
     world = checked.world
     names = sorted(world.nodes)
-    node, peer = world.nodes[names[number % len(names)]], world.nodes[names[other % len(names)]]
+    node = world.nodes[names[number % len(names)]]
+    peer = world.nodes[names[other % len(names)]]
     if what in ("reset", "on"):
         world.chassis(node.name, what)
     elif not node.running:

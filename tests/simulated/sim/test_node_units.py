@@ -187,7 +187,8 @@ def test_the_planted_dead_timer() -> None:
 
 def resets_after(gate: PlayingGate, node: str, within: float) -> float | None:
     """Seconds until that node is reset; None if it is not within that time."""
-    boot, began = gate.world.nodes[node].boot_id, gate.world.timeline.now
+    boot = gate.world.nodes[node].boot_id
+    began = gate.world.timeline.now
     for _ in range(round(within * 4)):
         machine = gate.world.nodes[node]
         if not machine.running or machine.boot_id != boot:

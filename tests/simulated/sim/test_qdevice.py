@@ -80,7 +80,8 @@ def test_a_node_cut_off_qnetd_too_is_late_to_know(seed: int) -> None:
     begin = site.now
     cut(site, "pve2", address(site, "pve1"), HOST)
     ring = site.world.corosync.token + site.world.corosync.consensus
-    one, other = site.world.nodes["pve1"], site.world.nodes["pve2"]
+    one = site.world.nodes["pve1"]
+    other = site.world.nodes["pve2"]
     while members(one) == 2:
         assert quorate(site) == ["pve1", "pve2"]
         site.timeline.run_next()

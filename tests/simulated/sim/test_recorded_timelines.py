@@ -39,7 +39,8 @@ class Replay:
     policy: str = "conditional"
 
 
-ONE, THREE = guest(101, "n1", memory_bytes=32 << 20), guest(103, "n3", memory_bytes=32 << 20)
+ONE = guest(101, "n1", memory_bytes=32 << 20)
+THREE = guest(103, "n3", memory_bytes=32 << 20)
 FOUR = (ONE, THREE, guest(104, "n2", memory_bytes=32 << 20))
 """With a service everywhere, no LRM is idle."""
 
@@ -99,7 +100,8 @@ REPLAYS = {
 
 def lab(name: str) -> Site:
     """The recorded control plane as it stood when the command was given, its master the same."""
-    replay, master = REPLAYS[name], RECORDED[name]["start"]["ms master"]
+    replay = REPLAYS[name]
+    master = RECORDED[name]["start"]["ms master"]
     for seed in range(1, 60):
         site = Site(
             *replay.guests, seed=seed, prefix="n", shutdown_policy=replay.policy, boot_seconds=replay.boot_seconds
@@ -131,7 +133,8 @@ def seen(site: Site) -> dict[str, Any]:
 
 def played(site: Site, name: str, until: float) -> tuple[float, list[tuple[float, str, Any]]]:
     """When the command was given, and every change seen in a look a second."""
-    replay, start = REPLAYS[name], site.now
+    replay = REPLAYS[name]
+    start = site.now
     changes = []
     before = seen(site)
     replay.act(site)
@@ -155,7 +158,8 @@ def matched(there: list[tuple[float, Any]], here: list[tuple[float, Any]]) -> li
     times: dict[Any, list[float]] = defaultdict(list)
     for at, what in here:
         times[what].append(at)
-    wrong, pairs = [], []
+    wrong = []
+    pairs = []
     for at, what in there:
         if not times[what]:
             wrong.append(f"{what} at {at} s never happened")

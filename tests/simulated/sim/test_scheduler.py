@@ -184,7 +184,8 @@ def test_a_silent_port_costs_exactly_the_patience(place: Place) -> None:
 
 def test_a_client_notices_a_reset_when_the_machine_boots(place: Place) -> None:
     """It resets its old connections, and their clients hear of that at that moment, however slow this computer is."""
-    clock, reset = place.clock(), threading.Event()
+    clock = place.clock()
+    reset = threading.Event()
     place.silent.add(4711)
 
     def boot() -> None:
@@ -203,7 +204,8 @@ def test_a_client_notices_a_reset_when_the_machine_boots(place: Place) -> None:
 
 
 def test_time_stands_until_a_datagram_is_sent_again_to_a_bmc_that_is_back(place: Place) -> None:
-    clock, answered = place.clock(), threading.Event()
+    clock = place.clock()
+    answered = threading.Event()
     place.silent.add(IPMI)
 
     def boot() -> None:
@@ -248,7 +250,8 @@ def asked_in_vain(clock: SiteClock, server: Callable[[], None], broken: threadin
 def test_patience_shorter_than_the_answer_gives_up_and_tells_the_server(place: Place) -> None:
     """When the requester's deadline comes first, the server learns that nobody waits any more."""
     clock = place.clock()
-    gone, broken = threading.Event(), threading.Event()
+    gone = threading.Event()
+    broken = threading.Event()
 
     def server() -> None:
         try:
@@ -266,7 +269,8 @@ def test_who_cuts_himself_off_and_waits_is_not_taken_for_silent_between(place: P
     """However late its thread comes to sleep: the wait that it booked is as long as it is, and goes on alone."""
     clock = place.clock()
     alone: list[int] = []
-    gone, broken = threading.Event(), threading.Event()
+    gone = threading.Event()
+    broken = threading.Event()
 
     def server() -> None:
         with place.scheduler.acting():
@@ -333,7 +337,8 @@ def test_connects_to_silent_ports_wait_and_others_do_not(place: Place) -> None:
 @pytest.mark.parametrize("place", [0.05], indirect=True)
 def test_time_goes_on_when_an_answer_is_lost(place: Place) -> None:
     """A port that is not silent, and yet does not answer, is given up as a silent one is; what is kept back is not."""
-    clock, hung_up = place.clock(), threading.Event()
+    clock = place.clock()
+    hung_up = threading.Event()
 
     def wait() -> None:
         assert hung_up.wait(10)
@@ -342,7 +347,8 @@ def test_time_goes_on_when_an_answer_is_lost(place: Place) -> None:
     with pytest.raises(TimedOut), clock.guard(clock.deadline(4), hung_up.set, [1]):
         wait()
     assert clock.now().mono == 4 * SECOND
-    kept, asked = threading.Event(), threading.Event()
+    kept = threading.Event()
+    asked = threading.Event()
 
     def busy() -> None:
         clock.sleep(1)
@@ -364,7 +370,8 @@ def test_time_goes_on_when_an_answer_is_lost(place: Place) -> None:
 def test_a_connection_that_is_lost_is_as_one_to_a_silent_port(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its end is waited for in the site's time, not for ever."""
     monkeypatch.setattr(simclock, "LOST", 50)
-    clock, port = place.clock(), TcpPort(state=PortState.SILENT)
+    clock = place.clock()
+    port = TcpPort(state=PortState.SILENT)
     with socket.socket() as lost:
         lost.setblocking(False)
         lost.connect_ex(port.address)
@@ -436,7 +443,8 @@ def test_a_site_of_an_earlier_version_is_still_reached(place: Place, monkeypatch
         who.send(re="silent", ports=[], late=[])
 
     monkeypatch.setattr(place.scheduler, "_on_silent", as_released)
-    clock, hold = place.clock(), Hold()
+    clock = place.clock()
+    hold = Hold()
     with socket.create_server(("127.0.0.1", 0)) as server:
         address = Address(*server.getsockname())
         with clock.guard(clock.deadline(5), hold.sever, [address.port]):

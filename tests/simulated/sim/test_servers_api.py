@@ -18,7 +18,8 @@ from pytest_pveha.sim.servers.certs import Authority
 from pytest_pveha.sim.servers.https_api import ApiServer
 from tests.support.servers_kit import PlayingGate, small_site, told
 
-TOKEN, SECRET = "root@pam!pveha", "0f1e2d3c"
+TOKEN = "root@pam!pveha"
+SECRET = "0f1e2d3c"
 
 
 @pytest.fixture(scope="module")
@@ -199,7 +200,8 @@ def test_a_node_whose_api_is_not_up_yet(site: Site) -> None:
 @pytest.mark.slow
 def test_the_loss_of_a_node_as_the_others_tell_it(site: Site) -> None:
     """Offline, old LRM timestamp, fence, starting and started follow as recorded; the dead node's guest runs on."""
-    gate, world = site.gate, site.gate.world
+    gate = site.gate
+    world = site.gate.world
     manager = world.pmxcfs.store.manager
     victim = "pve3" if manager["master_node"] != "pve3" else "pve1"
     other = "pve2"

@@ -106,7 +106,8 @@ def test_sessions_are_few() -> None:
         assert ask(bench, "POST", sessions, {**login, "Password": "no"}, Authorization="").status == 401
         opened = ask(bench, "POST", sessions, login, Authorization="")
         assert opened.status == 201
-        token, path = opened.headers["X-Auth-Token"], opened.headers["Location"]
+        token = opened.headers["X-Auth-Token"]
+        path = opened.headers["Location"]
         assert ask(bench, "GET", path.rpartition("/")[0], Authorization="", X_Auth_Token=token).status == 200
         assert ask(bench, "POST", sessions, login, Authorization="").status == 503
         assert ask(bench, "DELETE", path, Authorization="", X_Auth_Token=token).status == 204

@@ -145,7 +145,8 @@ def test_a_task_of_a_token_is_listed_in_two_ways() -> None:
         found = told if isinstance(told, list) else told.data
         return [(row["user"], row.get("tokenid")) for row in found if row["upid"] == upid]
 
-    whole, apart = (USER, None), ("pveha@pve", "run")
+    whole = (USER, None)
+    apart = ("pveha@pve", "run")
     assert rows("/nodes/pve1/tasks") == []  # the archive alone, where nobody asks for more
     assert rows("/nodes/pve1/tasks", source="all") == rows("/nodes/pve1/tasks", source="active") == [whole]
     assert rows("/nodes/pve1/tasks", source="all", userfilter=USER) == [whole]
@@ -177,7 +178,8 @@ def test_our_restore_is_found_while_it_runs_and_afterwards() -> None:
     """By its token; another token of the same user has none."""
     bench = Bench()
     upid = bench.restore()
-    ours, others = Asking(bench), Asking(bench)
+    ours = Asking(bench)
+    others = Asking(bench)
     others.user = "pveha@pve!ru"
     deadline = LiveClock().deadline(60)
 

@@ -208,7 +208,8 @@ def test_testinfra_asks_what_the_shell_answers(site: Site) -> None:
 @pytest.mark.skipif(shutil.which("ssh") is None, reason="no ssh here")
 def test_openssh_runs_a_command(site: Site, tmp_path: Path) -> None:
     """OpenSSH's client, checking the host key, runs a command."""
-    key, known = tmp_path / "key", tmp_path / "known_hosts"
+    key = tmp_path / "key"
+    known = tmp_path / "known_hosts"
     key.touch(mode=0o600)
     key.write_text(private_text(site.key))
     port = site.servers.ports["pve2"].port

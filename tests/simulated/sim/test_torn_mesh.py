@@ -16,7 +16,8 @@ def site_of(nodes: int) -> Site:
 def cut(site: Site, one: int, other: int) -> None:
     """These two nodes don't hear each other any more."""
     for here, there in ((one, other), (other, one)):
-        node, far = site.world.nodes[f"pve{here}"], site.world.nodes[f"pve{there}"]
+        node = site.world.nodes[f"pve{here}"]
+        far = site.world.nodes[f"pve{there}"]
         address = frozenset({site.world.network.address(far)})
         chains = {
             "from": Chain("from", IN, rules=[FirewallRule("", "drop", sources=address)]),

@@ -58,7 +58,8 @@ def test_a_restore_makes_a_guest_of_its_own(vmid: int, kind: str) -> None:
     site = lab()
     task = restore(site, vmid)
     assert task.type == kind
-    copy, original = site.world.guests[9000], config_of(site.world, site.world.guests[vmid])
+    copy = site.world.guests[9000]
+    original = config_of(site.world, site.world.guests[vmid])
     site.play(10)
     assert config_of(site.world, copy) == {"memory": "128", "lock": "create"}
     site.play(60)

@@ -26,14 +26,17 @@ from pytest_pveha.sim.world.world import World
 from tests.support.fake_site import ManualClock, fake_site, rows, state
 from tests.support.servers_kit import PlayingGate, shell, small_site
 
-FOLDER, RUN = "/var/tmp", f"{TAG}0a1b2c3d"
+FOLDER = "/var/tmp"
+RUN = f"{TAG}0a1b2c3d"
 
 
 class Guest:
     """One VM by the API of the node it is on."""
 
     def __init__(self, world: World, vmid: int = 101) -> None:
-        self.world, self.gate, self.vmid = world, PlayingGate(world), vmid
+        self.world = world
+        self.gate = PlayingGate(world)
+        self.vmid = vmid
 
     def api(self, method: str, what: str, **params: str) -> Any:
         """What the API answers there."""

@@ -240,7 +240,8 @@ def test_the_same_seed_plays_the_same_history(
     seed: int, site: dict[str, Any], acts: list[tuple[str, int, float]]
 ) -> None:
     """What is done to two worlds of one seed has the same truth and the same journals, line by line."""
-    one, other = broken(seed, site, acts), broken(seed, site, acts)
+    one = broken(seed, site, acts)
+    other = broken(seed, site, acts)
     assert one.history == other.history
     for name, node in one.world.nodes.items():
         assert node.journal == other.world.nodes[name].journal

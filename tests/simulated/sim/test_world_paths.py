@@ -117,7 +117,8 @@ def test_a_switch_takes_its_networks_with_it() -> None:
     world = site.world
     world.switches.set("sw-1", up=False)
     site.play(30)
-    one, three = world.nodes["pve1"], world.nodes["pve3"]
+    one = world.nodes["pve1"]
+    three = world.nodes["pve3"]
     assert [world.network.link_up(one, three, link) for link in (0, 1)] == [False, True]
     assert not world.bmc_reachable("pve3", "pve1")
     assert world.corosync.device.state(one) == "Connecting"

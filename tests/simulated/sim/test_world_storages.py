@@ -14,7 +14,8 @@ from tests.support.ha_kit import Site, guest
 def test_a_guest_lies_on_the_shared_storage_unless_it_says_so() -> None:
     """Without a word a guest's disk is on the site's shared storage; a local one is each node's own."""
     site = Site(guest(101, "pve1"), guest(102, "pve2", storage="local-lvm"))
-    storages, guests = site.world.storages, site.world.guests
+    storages = site.world.storages
+    guests = site.world.guests
     assert (storages.of(guests[101]).name, storages.of(guests[101]).shared) == ("shared", True)
     assert (storages.of(guests[102]).name, storages.of(guests[102]).shared) == ("local-lvm", False)
     assert {one.name: one.kind for one in storages} == {"local": "dir", "local-lvm": "lvm", "shared": "nfs"}
@@ -44,7 +45,8 @@ def test_with_ceph_guests_lie_on_rbd() -> None:
 
 def test_only_zfs_is_replicated() -> None:
     """A job for a guest that lies elsewhere is refused, with the storage's name."""
-    nodes, guests = [{"name": "pve1", "nodeid": 1}], [{"vmid": 101, "name": "a", "node": "pve1"}]
+    nodes = [{"name": "pve1", "nodeid": 1}]
+    guests = [{"vmid": 101, "name": "a", "node": "pve1"}]
     jobs = [{"guest": "vm:101", "target": "pve1"}]
     with pytest.raises(ValueError, match="storage 'shared' is not of kind zfs"):
         SiteSpec.from_json({"name": "s", "cluster": "c", "nodes": nodes, "guests": guests, "replication": jobs})
@@ -57,7 +59,8 @@ ISCSI = {"name": "san", "kind": "iscsi", "server": "10.99.7.8", "path_timeout": 
 def test_a_silent_server_stalls_guests_until_it_is_back() -> None:
     """A hard NFS mount waits for ever: the guest's writes hang, none is refused, and it goes on after the return."""
     site = Site(guest(101, "pve1"), storages=[NFS])
-    one, began = site.world.guests[101], site.timeline.now
+    one = site.world.guests[101]
+    began = site.timeline.now
     site.world.storages.server_dies("vault")
     site.play(400)
     assert site.world.storages.stalls(one) == ((began, None),)
@@ -74,7 +77,8 @@ def test_a_silent_server_stalls_guests_until_it_is_back() -> None:
 def test_tcp_makes_a_stall_longer_than_the_cut() -> None:
     """The next packet after a cut of 30 s is sent 51 s after its begin (0.2 s doubled each time)."""
     site = Site(guest(101, "pve1"), storages=[NFS])
-    one, began = site.world.guests[101], site.timeline.now
+    one = site.world.guests[101]
+    began = site.timeline.now
     site.world.storages.server_dies("vault")
     site.play(30)
     site.world.storages.server_returns("vault")
@@ -92,7 +96,9 @@ def test_tcp_makes_a_stall_longer_than_the_cut() -> None:
 def test_past_the_path_timeout_guests_are_read_only(storage: dict[str, object], patience: float) -> None:
     """When the path's timeout is over, writes fail: the guest is read-only until it starts anew, server or not."""
     site = Site(guest(101, "pve1"), storages=[storage])
-    storages, one, began = site.world.storages, site.world.guests[101], site.timeline.now
+    storages = site.world.storages
+    one = site.world.guests[101]
+    began = site.timeline.now
     storages.server_dies(str(storage["name"]))
     site.play(patience + 60)
     storages.server_returns(str(storage["name"]))
@@ -183,7 +189,8 @@ def test_failover_starts_from_the_last_sync_and_the_job_turns_round() -> None:
     """The guest runs on at the replica's node with what the last sync held; its job goes back when the node does."""
     site = replicated()
     site.play(400)
-    one, copy = site.world.guests[101], site.world.replication.copies[101, "pve2"]
+    one = site.world.guests[101]
+    copy = site.world.replication.copies[101, "pve2"]
     site.cut("pve1")
     site.play(300)
     assert site.running(101) == ["pve2"]

@@ -26,7 +26,8 @@ from pytest_pveha.staging.trials.trial_run import TrialRun
 from tests.simulated.staging.moves.night_kit import guest
 from tests.support.provision_kit import RUN, Played
 
-PLAIN, VLAN = "vmbr0", "vmbr0 VLAN 20"
+PLAIN = "vmbr0"
+VLAN = "vmbr0 VLAN 20"
 MODES = ("active-backup", "802.3ad")
 REGISTER = SimpleNamespace(opened=lambda: None, stop_asked=lambda: None)
 
@@ -38,8 +39,11 @@ class Bonded:
         bond = {"name": "bond0", "members": members, "mode": mode, "lacp_rate": "fast", "carries": ["guest"]}
         guests = [guest(101, node="pve1", ha=True), guest(102, node="pve1", ha=True, vlan=20)]
         self.played = Played(guests=guests, bonds=[bond])
-        self.sim, self.site = Site(self.played.world), self.played.site
-        self.dead_men, self.turns, self._numbers = DeadMen(self.site, RUN), [], count(1)
+        self.sim = Site(self.played.world)
+        self.site = self.played.site
+        self.dead_men = DeadMen(self.site, RUN)
+        self.turns = []
+        self._numbers = count(1)
 
     def bond(self):
         return bonds.bond(self.site.nodes["pve2"], "bond0")
@@ -103,7 +107,9 @@ def test_a_member_without_a_link_stays_down_and_untried():
 @pytest.mark.parametrize("mode", MODES)
 def test_the_node_ends_the_fault_by_itself(mode):
     site = Bonded(mode)
-    world, before, seen = site.played.world, site.bond().in_use, []
+    world = site.played.world
+    before = site.bond().in_use
+    seen = []
     world.bonds.listeners.append(lambda: seen.append((site.sim.now, world.bonds.in_use(node, world.bonds.specs[0]))))
     node = world.nodes["pve2"]
     fault = BondMemberAlone.of(site.dead_men.tag("alone"), "pve2", site.bond(), "eno4", SHARED, is_shared=True)
@@ -117,7 +123,8 @@ def test_the_node_ends_the_fault_by_itself(mode):
 def test_a_member_that_the_bond_has_left_meanwhile_proves_nothing():
     site = Bonded()
     world = site.played.world
-    node, (spec,) = world.nodes["pve2"], world.bonds.specs
+    node = world.nodes["pve2"]
+    (spec,) = world.bonds.specs
 
     def fail_over():
         if world.bonds.in_use(node, spec) == ["eno4"]:
@@ -142,7 +149,8 @@ def test_no_member_carries_alone_unless_the_bond_is_as_its_undo_would_leave_it(c
 def test_no_member_carries_alone_on_a_node_with_production():
     site = Bonded()
     changes = OpenChanges(site.played.observer, site.dead_men)
-    guard, permission = SimpleNamespace(interlock=lambda *_: None), SimpleNamespace(allow_trial=lambda *_: None)
+    guard = SimpleNamespace(interlock=lambda *_: None)
+    permission = SimpleNamespace(allow_trial=lambda *_: None)
     cables = Cables(Staging(), None, changes, guard, permission, REGISTER)
     with pytest.raises(PreflightRefused, match="vm:101, vm:102"):
         cables.carry_alone("pve1", site.bond(), "eno4", SHARED, is_shared=False)

@@ -98,7 +98,8 @@ class Tried:
     def prove(self, kind=HardwareTrial, node=None, blocks=None):
         inventory = load(Path("unit.yml"), json.dumps(INVENTORY | (blocks or {})).encode())
         inventory = replace(inventory, updating=self.updating)
-        staging, journal = Staging(trials=(self.plan(kind),)), SimpleNamespace(test=None, lines=self.lines)
+        staging = Staging(trials=(self.plan(kind),))
+        journal = SimpleNamespace(test=None, lines=self.lines)
         self.stage = Stage(inventory, staging, self.changes, journal, lambda: None, lambda *_: None)
         before = self.played.contents()
         results = self.stage.run_trials(node)
@@ -114,7 +115,8 @@ def where(results, what, outcome):
 
 
 def test_trial_guest_has_the_hardware_and_boots_and_migrates_on_each_node():
-    tried, booted = Tried(WINDOWS), {}
+    tried = Tried(WINDOWS)
+    booted = {}
     tried.sim.on("guest_started", lambda guest, node, seconds: booted.update({node.name: tried.config(guest)}))
     results = tried.prove()
     assert where(results, "hardware", Trial.PASSED) == [*booted] == [*NODES]
@@ -150,7 +152,8 @@ def with_two_replicated_disks():
 
 
 def test_trial_guest_migrates_with_several_replicated_disks_like_its_guest():
-    tried, seen = with_two_replicated_disks(), []
+    tried = with_two_replicated_disks()
+    seen = []
 
     def note(guest, node, target):
         jobs = [job for job in tried.world.replication.jobs.values() if job.guest is guest]
@@ -326,7 +329,8 @@ def test_failed_backup_trial_stops_only_an_update(updating):
 
 def test_earlier_trial_counts_only_for_the_hardware_and_the_nodes_that_it_has_shown():
     tried = Tried({})
-    trial, results = tried.plan(), tried.prove()
+    trial = tried.plan()
+    results = tried.prove()
     assert trial.is_shown_by(results)
     assert not trial.is_shown_by([result for result in results if result.node != "pve3"])
     assert not trial.is_shown_by([result for result in results if result.what != "migration"])
@@ -408,7 +412,8 @@ def test_trial_guest_with_the_nodes_cpu_boots_on_an_unequal_node_without_migrati
 
 
 def test_backup_takes_tpm_iothread_and_a_container():
-    tried, saved = Tried({}, WINDOWS, CONTAINER), []
+    tried = Tried({}, WINDOWS, CONTAINER)
+    saved = []
     tried.sim.on("guest_backed_up", lambda guest: saved.append((bool(guest.processes), tried.config(guest))))
     results = tried.prove(BackupTrial)
     assert [(one.outcome, one.guests) for one in results] == [("passed", ["vm:101", "vm:102"]), ("passed", ["ct:103"])]
@@ -418,7 +423,8 @@ def test_backup_takes_tpm_iothread_and_a_container():
 
 @pytest.mark.parametrize("seconds", [1, 90])
 def test_a_backup_server_that_is_away_fails_no_trial(monkeypatch, seconds):
-    tried, usual = Tried({}), BackupTrial._back_up
+    tried = Tried({})
+    usual = BackupTrial._back_up
 
     def back_up(*arguments):
         tried.sim.world.pbs.go()
@@ -451,7 +457,8 @@ def test_a_copy_that_cannot_be_read_hides_no_other_result(monkeypatch):
 def test_a_disk_that_outlives_its_test_guest_is_freed(monkeypatch):
     tried = Tried({})
     restores = tried.world.restores
-    usual, before = restores._destroyed, dict(restores.volumes)
+    usual = restores._destroyed
+    before = dict(restores.volumes)
 
     def keeping_disks(*given):
         disks = dict(restores.volumes)
@@ -508,7 +515,8 @@ def test_killed_trial_is_healed_from_the_journal(kind, replicated):
             if next(left, None) is None:
                 raise Killed
 
-        before, tried.played.after_act = tried.played.contents(), act
+        before = tried.played.contents()
+        tried.played.after_act = act
         try:
             tried.prove(kind, "pve2")
             break

@@ -39,7 +39,8 @@ def test_each_node_gets_one_guest_for_each_kind_of_storage() -> None:
 
 
 def test_a_shared_storage_that_no_guest_uses_gets_no_test_guest() -> None:
-    unused, used = {"name": "nas", "kind": "nfs", "server": "10.99.8.8"}, {"name": "lun", "kind": "san"}
+    unused = {"name": "nas", "kind": "nfs", "server": "10.99.8.8"}
+    used = {"name": "lun", "kind": "san"}
     played = Played(storages=[unused, used])
     assert [guest.storage for guest in played.lay_out("pve1")] == ["lun"]
     played.world.guests[101].config = {"scsi0": "nas:101/vm-101-disk-0.raw"}

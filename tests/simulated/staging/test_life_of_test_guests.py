@@ -65,7 +65,8 @@ def test_a_rebooted_node_keeps_no_device_on_shared_lvm(monkeypatch: pytest.Monke
     if not deactivates:
         monkeypatch.setattr(shared_lvm, "deactivate", lambda *_: [])
     guests = created(played, "pve1")
-    world, rebooted = played.world, played.world.nodes["pve2"]
+    world = played.world
+    rebooted = played.world.nodes["pve2"]
     world.points.tell("node_booted", rebooted)
     assert remove(played.observer, guests, RUN) == []
     refusal = world.storages.lvm.refusal(world.storages["san"].spec, rebooted, int(guests[0].number))
@@ -76,7 +77,8 @@ def test_a_rebooted_node_keeps_no_device_on_shared_lvm(monkeypatch: pytest.Monke
 @pytest.mark.parametrize("name", SITES)
 def test_guests_are_canaries_that_fail_over_and_leave_nothing(name: str) -> None:
     played = site(name)
-    world, before = played.world, played.contents()
+    world = played.world
+    before = played.contents()
     guests = created(played)
     assert guests[0].template or world.timeline.now < 120 * SECOND
     assert [list(world.guest_of(guest.sid).processes) for guest in guests] == [[guest.node] for guest in guests]
@@ -143,7 +145,8 @@ def test_guest_fails_back_and_can_be_moved_if_a_test_needs_that(version: str) ->
 
 def test_last_ha_guest_is_removed_right_after_a_reset_of_version_8() -> None:
     played = site("empty", storages=[], version="8.4.1")
-    before, guests = played.contents(), created(played, "pve1")
+    before = played.contents()
+    guests = created(played, "pve1")
     for node in played.world.nodes.values():
         played.world.power.reset_now(node, "a test")
     played.gate.until(lambda: all(node.api_up and played.world.quorate(node) for node in played.world.nodes.values()))
@@ -155,7 +158,9 @@ def test_last_ha_guest_is_removed_right_after_a_reset_of_version_8() -> None:
 def interrupted_at(step: int, name: str, *, reset: bool) -> bool:
     """Kill the run after so many requests to the nodes, and remove its guest. Return False if it had ended before."""
     played = site(name)
-    before, guests, acts = played.contents(), played.lay_out("pve1")[1:], count(1)
+    before = played.contents()
+    guests = played.lay_out("pve1")[1:]
+    acts = count(1)
 
     def kill() -> None:
         if next(acts) == step:
@@ -191,7 +196,9 @@ def test_kill_after_any_step_is_healed(name: str, reset: bool, stride: int) -> N
 
 def test_guest_in_error_with_a_lock_and_protection_is_removed() -> None:
     played = site(storages=[])
-    world, before, guests = played.world, played.contents(), created(played, "pve1")
+    world = played.world
+    before = played.contents()
+    guests = created(played, "pve1")
     told(played.gate, "qm set 9100 --protection 1")
     world.guests[9100].start_failures = 99
     world.kill_guest(9100, "pve1")
@@ -230,14 +237,16 @@ def test_guest_that_took_our_number_in_the_last_moment_stays() -> None:
     with pytest.raises(PreflightRefused, match="already exists") as refused:
         create(played.observer, guests, RUN)
     assert carried_by(refused.value)[0].code == "test-guests-not-created"
-    played.after_act, played.world.guests[9100].config = lambda: None, {"lock": "create"}
+    played.after_act = lambda: None
+    played.world.guests[9100].config = {"lock": "create"}
     assert len(remove(played.observer, guests, RUN)) == 1
     assert 9100 in played.world.guests
 
 
 def test_what_we_may_not_delete_is_named() -> None:
     played = site(storages=[])
-    world, guests = played.world, created(played, "pve1")
+    world = played.world
+    guests = created(played, "pve1")
     back_up(played.observer, guests[0], "pbs1", RUN)
     world.pbs.snapshots[-1].protected = True
     world.restores.volumes["shared:vm-9100-disk-1"] = ("shared", 9100, 1 << 30)
@@ -259,7 +268,8 @@ def test_guest_with_a_disk_of_somebody_else_stays_and_the_others_go() -> None:
 @pytest.mark.slow
 def test_removal_fails_while_a_replica_is_out_of_reach_and_ends_later() -> None:
     played = site("empty")
-    before, guests = played.contents(), created(played, "pve1")
+    before = played.contents()
+    guests = created(played, "pve1")
     played.gate.kill("pve3")
     with pytest.raises(HealFailed, match="pve3"):
         remove(played.observer, guests, RUN)

@@ -33,7 +33,8 @@ from pytest_pveha.staging.trials.trial_run import TROUBLES, TrialRun
 from tests.simulated.staging.moves.night_kit import HOME, Night, guest, local
 from tests.support.provision_kit import RUN, Played
 
-PLAIN, VLAN = "vmbr0", "vmbr0 VLAN 30"
+PLAIN = "vmbr0"
+VLAN = "vmbr0 VLAN 30"
 NODES = ("pve1", "pve2", "pve3")
 
 
@@ -57,7 +58,8 @@ class Cluster:
 
     def __init__(self, *guests, **spec):
         self.played = Played(guests=[guest(101, node="pve1", ha=True), *guests], **spec)
-        self.sim, self.results = Site(self.played.world), []
+        self.sim = Site(self.played.world)
+        self.results = []
 
     def plan(self):
         return NetworkTrial.plan(TrialSurvey(self.played.site, earlier=self.results))
@@ -144,7 +146,8 @@ def test_a_site_that_passes_no_frames_is_neither_failed_nor_passed():
 
 
 def test_a_port_that_spanning_tree_opens_late_passes():
-    cluster, started = Cluster(), []
+    cluster = Cluster()
+    started = []
     cluster.sim.on("guest_started", lambda *_: started.append(cluster.sim.now))
     cluster.sim.replace("routed", lambda *_: cluster.sim.now < started[-1] + 50)
     assert cluster.not_passed() == {}
@@ -179,7 +182,8 @@ def test_a_private_bridge_and_a_disconnected_nic_are_left_out(nic):
 
 
 def test_only_announced_addresses_are_used():
-    cluster, used = Cluster(tagged()), []
+    cluster = Cluster(tagged())
+    used = []
     planned = Cluster().plan()
     cluster.sim.on("guest_started", lambda one, *_: used.extend(v for k, v in one.config.items() if k[:3] == "net"))
     assert cluster.not_passed(planned=planned) == {(VLAN, node): "unknown" for node in NODES}
@@ -348,7 +352,8 @@ def test_one_lost_call_in_the_trial_brings_no_guest_home_to_a_lost_vlan(monkeypa
     night = night_with_the_trial()
     night.empty()
     lose_vlan_in_a_fault(night, HOME)
-    function, errors = getattr(owner, name), [Unreachable("no answer")]
+    function = getattr(owner, name)
+    errors = [Unreachable("no answer")]
 
     def failing(self, first, *more):
         if errors and (self if owner is Batch else first).node == HOME:

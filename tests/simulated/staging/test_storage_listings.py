@@ -87,11 +87,13 @@ def test_guests_that_are_removed_together_share_a_list(played: Played) -> None:
 
 def test_only_a_new_list_has_a_disk_deleted(played: Played, monkeypatch: pytest.MonkeyPatch) -> None:
     """The list that was made for the first guest shows a disk of the second one that is gone by its turn."""
-    guests, owners = played.lay_out(), ownership.owners
+    guests = played.lay_out()
+    owners = ownership.owners
     create(played.observer, guests, RUN)
     gone = [{"shared:vm-9101-cloudinit": 9101}]
     monkeypatch.setattr(ownership, "owners", lambda *words: owners(*words) | (gone.pop() if gone else {}))
-    started, start = [], Batch.start
+    started = []
+    start = Batch.start
 
     def noting(batch, site, commands):
         started.extend(commands)

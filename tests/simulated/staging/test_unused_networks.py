@@ -19,7 +19,8 @@ class NewCluster(Cluster):
 
     def __init__(self, *guests, **spec):
         self.played = Played(guests=list(guests), **spec)
-        self.sim, self.results = Site(self.played.world), []
+        self.sim = Site(self.played.world)
+        self.results = []
 
     def cut(self, bridge, node):
         def reachable(reached, one, where):

@@ -39,7 +39,9 @@ def until(observer: Observer, holds: Callable[[], bool]) -> None:
 
 def fenced_and_back(observer: Observer, name: str, off: float = 240) -> Snapshot:
     """Cut the node's power until HA has fenced it, and wait until it is online again. Return the site before."""
-    found, clock, bmc = with_settings(observer, take(observer)), observer.site.clock, observer.site.nodes[name].bmc
+    found = with_settings(observer, take(observer))
+    clock = observer.site.clock
+    bmc = observer.site.nodes[name].bmc
     bmc.set_power("off", clock.deadline(10))
     clock.sleep(off)
     observer.look()
@@ -98,7 +100,8 @@ def test_the_plan_names_the_guests_that_a_boot_changes(monkeypatch: pytest.Monke
 @pytest.mark.slow
 def test_both_states_are_restored_while_the_test_goes_on(monkeypatch: pytest.MonkeyPatch) -> None:
     with site(monkeypatch, guests=[BY_HAND, RETIRED, *USUAL]) as observer:
-        cluster, clock = observer.site.cluster, observer.site.clock
+        cluster = observer.site.cluster
+        clock = observer.site.clock
         observer.add_listener(GuestsWithoutHa(observer, take(observer)).after_return)
         fenced_and_back(observer, "pve2")
         back = clock.now().utc / 1e9

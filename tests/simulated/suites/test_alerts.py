@@ -50,7 +50,8 @@ def played(here: Place, defects: list[str], *tests: str) -> tuple[Outcome, dict[
 def test_a_missing_alert_rejects_the_run_and_stops_no_test(here: Place) -> None:
     """The node is lost after the link's alert was missed. Its silenced alert counts, with bounds around the truth."""
     outcome, results = played(here, ["no-alert-for-links", "pager-silenced"], LINK, POWER)
-    link, power = results["link-loss"], results["power-cut"]
+    link = results["link-loss"]
+    power = results["power-cut"]
     assert list(results) == ["link-loss", "power-cut"]
     assert (outcome.exit_code, link["verdict"], link["finding"]["code"]) == (1, "rejected", "no-alert")
     assert (power["verdict"], power["alert"], power["silenced"]) == ("accepted", "NodeDown", True)

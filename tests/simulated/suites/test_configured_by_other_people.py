@@ -39,10 +39,8 @@ def test_edited_guests_and_options_are_reported(monkeypatch: pytest.MonkeyPatch)
     with whole_run.place() as here:
         suite = here.folder / "test_colleague.py"
         suite.write_text(SUITE + SUITE.split("\n\n\n")[1].replace("test_beside", "test_again_beside") + "\n")
-        guests, defects = (
-            [{"id": "vm:901", "node": "pve1", "ha": False}],
-            [colleagues.planted(here.folder, "runs_ansible")],
-        )
+        guests = [{"id": "vm:901", "node": "pve1", "ha": False}]
+        defects = [colleagues.planted(here.folder, "runs_ansible")]
         inventory = here.inventory(guests=guests, boot_seconds=40, defects=defects)
         breaks = {"setting-left": "the suite plays the colleague with our own token"}
         outcome = whole_run.run(inventory, here, suites=suite, breaks=breaks)

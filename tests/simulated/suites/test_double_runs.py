@@ -5,7 +5,8 @@ from tests.support.servers_kit import PlayingGate, small_site
 
 def test_a_vm_does_not_migrate_onto_its_other_instance() -> None:
     gate = PlayingGate(small_site())
-    world, guest = gate.world, gate.world.guests[102]
+    world = gate.world
+    guest = gate.world.guests[102]
     world.guest_acts.run(guest, world.nodes["pve1"])
     world.requests.migrate(102, "pve1", "anna@pve")
     gate.play(120)

@@ -42,7 +42,8 @@ def acceptance(*defects):
 
 def trials_beside(outcome):
     """Return each trial with the test or event whose observations went on meanwhile, or None."""
-    watching, beside = None, {}
+    watching = None
+    beside = {}
     for line in outcome.journal:
         if line.kind == "scene":
             watching = line.test

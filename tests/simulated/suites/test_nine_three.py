@@ -22,7 +22,8 @@ from pytest_pveha.staging.provision.creation import create
 from pytest_pveha.staging.provision.removal import remove
 from tests.support.provision_kit import RUN, Played
 
-OLD, NEW = "9.2.32", "9.3.1"
+OLD = "9.2.32"
+NEW = "9.3.1"
 
 
 def cluster(*versions: str, next_id: dict[str, int] | None = None, **more: Any) -> Played:
@@ -130,7 +131,8 @@ def test_another_version_than_the_inventory_expects_is_a_warning(expected: str, 
 def test_each_package_that_counts_for_a_migration_is_compared(
     monkeypatch: pytest.MonkeyPatch, package: str, verdict: str
 ) -> None:
-    real, older = software.installed, {"pve2": {package: "1.0-1"}}
+    real = software.installed
+    older = {"pve2": {package: "1.0-1"}}
     monkeypatch.setattr(software, "installed", lambda node: real(node) | older.get(node.name, {}))
     assert alike._versions.ask(Played().observer).verdict == verdict
 

@@ -65,7 +65,8 @@ def test_jobs_are_triggered_once_and_each_replica_has_its_own_time(schedule: str
         guests=[{"vmid": 101, "name": "svc1", "node": "pve1", "storage": "tank"}],
         replication=jobs,
     )
-    gate, typed = PlayingGate(world), []
+    gate = PlayingGate(world)
+    typed = []
 
     def act(*words: str) -> str:
         typed.append(words[-1])
@@ -76,7 +77,8 @@ def test_jobs_are_triggered_once_and_each_replica_has_its_own_time(schedule: str
     observer = observer_of(world, FIRST, nodes=[node], cluster=cluster)
     gate.play(70)
     replicas = replicas_on(observer.site, Guests([FIRST]), [node])
-    condition, verdicts = synced(replicas, trigger=True), []
+    condition = synced(replicas, trigger=True)
+    verdicts = []
     for _ in range(20):
         verdicts.append(condition.ask(observer).verdict)
         gate.play(10)
@@ -106,7 +108,8 @@ def test_a_spared_guest_is_judged_by_its_best_schedule(schedules: tuple[str, ...
     )
     node = fake_node("pve1", clock_offset=ClockOffset(0.0, 0.0))
     observer = observer_of(world, FIRST, nodes=[node], replica_rpo={"vm:101": rpo})
-    replicas, lines = replicas_on(observer.site, Guests([FIRST]), [node]), []
+    replicas = replicas_on(observer.site, Guests([FIRST]), [node])
+    lines = []
     observer.write = lambda kind, data: lines.append(data["what"])
     for _ in range(2):  # a later test needs the unchanged lag in its own lines
         assert list(too_rare(observer, replicas)) == [FIRST] * late

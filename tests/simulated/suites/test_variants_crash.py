@@ -12,7 +12,8 @@ from tests.support import whole_run
 pytestmark = pytest.mark.usefixtures("file_in_process")
 
 MINE = "kernel_crash or hang or watchdog"
-HARDWARE, BMCS_OWN = {"watchdog": "iTCO_wdt"}, {"bmcs": [{"owns_watchdog": True}]}
+HARDWARE = {"watchdog": "iTCO_wdt"}
+BMCS_OWN = {"bmcs": [{"owns_watchdog": True}]}
 
 
 @pytest.fixture

@@ -10,7 +10,8 @@ import pytest
 from tests.support import whole_run
 from tests.support.whole_run import ROOT, Place
 
-PATHS, GUESTS = ROOT / "suites" / "fencing", ROOT / "suites" / "guests"
+PATHS = ROOT / "suites" / "fencing"
+GUESTS = ROOT / "suites" / "guests"
 MAINS = ROOT / "suites" / "nodes" / "test_physical_power_cut.py"
 TIERS = ("gold", "silver")
 CONTAINERS: dict[str, Any] = {

@@ -43,7 +43,8 @@ def continue_in_copy(original: Path, copy: Path) -> None:
 
 def forget_trunk() -> None:
     """Let the trunk's process count as dead. The run has written that id into its lease and its questions."""
-    trunk, kill = os.getppid(), os.kill
+    trunk = os.getppid()
+    kill = os.kill
 
     def without_trunk(pid: int, number: int) -> None:
         if pid == trunk:

@@ -116,14 +116,16 @@ class Kernel:
 
     def _next(self) -> Participant:
         """Play the world up to the next participant's turn, and return that participant."""
-        timeline, queue = self.timeline, self._queue
+        timeline = self.timeline
+        queue = self._queue
         while True:
             for who, port in self._unheard.items():
                 if timeline.now >= self._suspended_until and not self.site.silent(port):
                     return who
             while queue[0][2] != queue[0][3].ticket:
                 heappop(queue)
-            due, event = max(queue[0][0], timeline.now), timeline.next_time()
+            due = max(queue[0][0], timeline.now)
+            event = timeline.next_time()
             if event is None or event > due:
                 timeline.now = due
                 return heappop(queue)[3]
@@ -162,7 +164,8 @@ class Kernel:
         self.book(seconds, alone)()
 
     def book(self, seconds: float, alone: Callable[[], None] | None = None) -> Callable[[], None]:
-        client, due = self.running, self.timeline.now + round(seconds * SECOND)
+        client = self.running
+        due = self.timeline.now + round(seconds * SECOND)
 
         def sleep() -> None:
             self._parked[client] = alone

@@ -33,7 +33,8 @@ def serve(order: Mapping[str, Any]) -> NoReturn:
     while True:
         imported = set(sys.modules)
         if order["module"] == BRANCH:
-            code, listener = 0, _fork_trunk_and_branch(Path(order["cwd"]), Path(order["words"][0]))
+            code = 0
+            listener = _fork_trunk_and_branch(Path(order["cwd"]), Path(order["words"][0]))
         else:
             code = commands.run(order["module"], order["words"])
             commands.supervise()

@@ -121,7 +121,8 @@ class Api(Connection):
 
     def _answer(self, request: HttpRequest) -> Reply:
         """Ask the server, but don't let it make a long list again while the world stands still."""
-        server, kernel = self._directory.https[self._port.port], self._kernel
+        server = self._directory.https[self._port.port]
+        kernel = self._kernel
         if request.path not in _LONG_LISTS or kernel.site.world.points.replaces("api_call_loses"):
             return server.answer(request)
         question = request.params, request.authorization, kernel.timeline.now, kernel.changes, kernel.events
@@ -148,7 +149,8 @@ class Ssh(Connection):
         super().open()
 
     def read(self, program: str) -> tuple[int, bytes, bytes]:
-        had_shell, self._has_shell = self._has_shell, True
+        had_shell = self._has_shell
+        self._has_shell = True
         try:
             return self.execute(f"{program} </dev/null", None)
         except OSError:
@@ -210,7 +212,8 @@ class Knock:
         self._error = 0
 
     def connect_ex(self, address: tuple[str, int]) -> int:
-        kernel, port = self._calls.kernel, self._calls.directory.ports[address[1]]
+        kernel = self._calls.kernel
+        port = self._calls.directory.ports[address[1]]
         if port.state is PortState.REFUSING or address[0] != port.host:
             self._error = errno.ECONNREFUSED
         if port.state is PortState.OPEN and port.port in self._calls.directory.shells:
@@ -280,7 +283,8 @@ class Stream(socket.socket):
         return _Reply(lambda: self._connection.exchange(page or self._converse))
 
     def _converse(self) -> bytes:
-        server_side, self._request = _Buffers(self._request), b""
+        server_side = _Buffers(self._request)
+        self._request = b""
         if not self._calls.directory.https[self._port].converse(server_side):
             raise Silence
         if not server_side.reply:

@@ -90,7 +90,8 @@ class Directory(Wiring):
         self.certificates[server.port.port] = ssl.PEM_cert_to_DER_cert(certificate.certificate_pem.decode())
 
     def serve_ipmi(self, server: BmcServer, port: UdpPort) -> None:
-        spec, usual = server.backend.spec, BmcSpec()
+        spec = server.backend.spec
+        usual = BmcSpec()
         if (spec.answer_seconds, spec.sessions, spec.privilege) != (0, usual.sessions, usual.privilege):
             raise NeedsSockets("a BMC is slow, or limits its logins")
         self.bmcs[port.port] = server

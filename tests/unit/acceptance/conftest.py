@@ -36,7 +36,8 @@ FOUND = {"nodes": dict.fromkeys(NODES, "online"), "guests": {"vm:101": "running@
 
 def advised_record(reports: Path, status: Status) -> Record:
     """Return the unsigned record with its next steps."""
-    steps, record = next_steps(reports, status), combine(status)
+    steps = next_steps(reports, status)
+    record = combine(status)
     return replace(record, completeness=replace(record.completeness, steps=steps))
 
 
@@ -44,7 +45,8 @@ class Lab:
     """In each of its runs, a node loses power and a guest responds after 147 s. No other classic test applies."""
 
     def __init__(self, place: Path) -> None:
-        self.path, self.reports = place / "lab.yml", place / "reports"
+        self.path = place / "lab.yml"
+        self.reports = place / "reports"
         self._runs: list[dict[str, str]] = []
         self.guests = dict(FOUND["guests"])
         self.snapshot: dict[str, Any] = {}
@@ -82,7 +84,8 @@ class Lab:
         **opened: Any,
     ) -> Path:
         """Seal the next day's run. Without a test, it ends before the power cut. ``judged`` amends its verdict."""
-        inventory, name = self.inventory(), f"r{len(self._runs) + 1}"
+        inventory = self.inventory()
+        name = f"r{len(self._runs) + 1}"
         rto = inventory.model.objectives.tiers["gold"].rto
         entries = []
         played = changed(accepted_run(), "audit", answer=audit)[2:]

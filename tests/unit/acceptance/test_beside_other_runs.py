@@ -50,7 +50,8 @@ def test_only_a_living_run_of_another_process_holds_the_cluster(monkeypatch: pyt
 
 @pytest.mark.parametrize(("audit", "verdict"), [("yes", "not proven"), ("no", "dirty")])
 def test_a_killed_run_is_dirty_until_the_next_fault_unless_a_test_failed(lab: Lab, audit: str, verdict: str) -> None:
-    folder, later = lab.run(audit), read_folder(lab.run())
+    folder = lab.run(audit)
+    later = read_folder(lab.run())
     entry = read_folder(folder)
     killed = read_run(folder.parent, replace(entry, sealed=False, past=replace(entry.past, verdict="dirty")))
     assert gap_of_killed(killed, []).verdict == "dirty"

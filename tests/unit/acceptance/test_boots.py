@@ -108,7 +108,8 @@ def test_a_renewal_itself_restores_the_vm_whose_hardware_no_trial_has(
     restarted: Lab, package: str, restored: list[str]
 ) -> None:
     restarted.blocks |= {"consent": CONSENT, "backup": BACKUP}
-    status, restores = restarted.status(software=software(package)), [restore_test("vm:101"), restore_test("vm:102")]
+    status = restarted.status(software=software(package))
+    restores = [restore_test("vm:101"), restore_test("vm:102")]
     usual = due_steps(status, [POWER, *restores], [POWER], NODES)
     due = due_steps(status, [POWER, *restores], [POWER], NODES, untried_hardware={"vm:102"})
     assert [test for test in due.only if test not in usual.only] == restored

@@ -15,11 +15,13 @@ from tests.unit.acceptance.test_completeness import BACKUP, SEEN, answers, due, 
 
 __all__ = ["spared"]
 
-DISK, NIC = "nas:vm-102-disk-0", "virtio=BC:24:11:00:00:01,bridge=vmbr0"
+DISK = "nas:vm-102-disk-0"
+NIC = "virtio=BC:24:11:00:00:01,bridge=vmbr0"
 VM = {"scsi0": DISK, "scsi1": "nas:vm-102-disk-1", "net0": NIC, "memory": "2048", "cores": "2"}
 SIZED = VM | {"scsi0": f"{DISK},size=32G"}
 CONTAINER = {"rootfs": DISK, "features": "nesting=1,keyctl=1"}
-OLD, NEW = boot_settings(VM), boot_settings(VM | {"cpu": "host"})
+OLD = boot_settings(VM)
+NEW = boot_settings(VM | {"cpu": "host"})
 
 
 @pytest.mark.parametrize(

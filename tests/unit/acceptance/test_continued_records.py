@@ -74,7 +74,8 @@ def test_a_job_writes_a_record_only_for_another_state(owner: Owner, day: int, pr
 
 
 def test_only_the_command_right_after_a_job_keeps_the_old_record(lab: Lab, owner: Owner) -> None:
-    site, patch = lab.reports / "lab", owner.monkeypatch
+    site = lab.reports / "lab"
+    patch = owner.monkeypatch
 
     def records_after_the_command() -> int:
         assert pveha("acceptance", "--no-connect", lab.path, "--reports", lab.reports) == 6  # web is unproven

@@ -102,7 +102,8 @@ def test_maintenance_excuses_only_the_checks_that_it_explains(lab: Lab, name: st
 @pytest.mark.parametrize(("count", "is_complete"), [("num_in_osds", True), ("num_up_osds", False)])
 def test_a_gate_that_met_a_rebalancing_ceph_takes_nothing_away(lab: Lab, count: str, is_complete: bool) -> None:
     turns(lab)
-    replies, check = whole("whole"), next(check for check in checks_about("ceph") if check.name == WHOLE)
+    replies = whole("whole")
+    check = next(check for check in checks_about("ceph") if check.name == WHOLE)
     put(f"status/osdmap/{count}", 5)(replies)
     row = CheckResult(check, check.ask(observer(replies))).to_json()
     gate = {"id": "gate", "verdict": "rejected", "findings": row["findings"], "claims": []}

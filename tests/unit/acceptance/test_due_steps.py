@@ -85,7 +85,8 @@ def test_the_plan_before_that_command_is_for_what_is_due(lab: Lab) -> None:
 def test_a_plan_keeps_what_its_run_will_find_due(lab: Lab, monkeypatch, new_consent: bool, lost: list[object]) -> None:
     turn(lab, "pve1", "no")
     turn(lab, "pve1", "no")  # the job has given up, until a new consent changes the inventory
-    config, selected = MagicMock(), MagicMock(look=MagicMock(status=lab.status()), preset=acceptance.WHOLE)
+    config = MagicMock()
+    selected = MagicMock(look=MagicMock(status=lab.status()), preset=acceptance.WHOLE)
     config.option.pveha_plan_consent = new_consent
     preview = MagicMock(tell=lambda width, gaps: ToldPlan([], can_run=True, handover=None))
     monkeypatch.setattr(session, "Preview", lambda *arguments: preview)

@@ -221,7 +221,8 @@ def test_a_released_record_hands_it_on_if_its_sentence_tells_the_reason(lab: Lab
 
 @pytest.mark.slow
 def test_verify_holds_it_against_the_record_that_it_comes_from(owner: Owner, signer: Signer) -> None:
-    first, second = owner.write(0, "web"), owner.write(7)
+    first = owner.write(0, "web")
+    second = owner.write(7)
     signer.forge(second, lambda inputs: inputs["earlier_record"]["exceptions"][0].update(given="2026-02-05"))
     assert failing(second) == ["inputs.json"]
     shutil.rmtree(first)

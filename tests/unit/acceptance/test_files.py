@@ -79,7 +79,8 @@ def test_page_one_of_a_rejection_has_its_cause_and_remedy_before_the_steps(lab: 
     lab.promise("2 min").run(guest="vm:9100", spare=True)
     # the handmade run lists its test guest as production
     page = document(replace(lab.combined(), stops=[], downtime=[]), grouped=True)
-    first, (cause,) = pages(pdf(page, ""))[0], page.summary.causes[:1]
+    first = pages(pdf(page, ""))[0]
+    (cause,) = page.summary.causes[:1]
     assert cause.sentence.startswith("A test guest responded again only after 2 min 27 s")
     order = ["Rejected", cause.sentence, cause.remedy, page.summary.steps[0].text, page.attestation, "and date"]
     places = [first.index(text) for text in order]
@@ -99,7 +100,8 @@ def test_an_unfinished_record_is_not_accepted(lab: Lab) -> None:
 def test_a_record_counts_the_tests_of_its_only_run_as_that_run_does(lab: Lab) -> None:
     selected = [{"id": POWER, "title": ""}, {"id": "suites/a.py::test_cancelled", "title": ""}]
     verdict = json.loads((lab.run(selected=selected) / "verdict.json").read_bytes())
-    of_record, of_run = document(lab.combined(), grouped=True).summary, summarise(StoredRun.read(verdict))
+    of_record = document(lab.combined(), grouped=True).summary
+    of_run = summarise(StoredRun.read(verdict))
     assert of_record.scope[0] == of_run.scope[0] == ("Tests", "1 passed, 1 not passed yet", "")
 
 

@@ -24,7 +24,9 @@ from tests.unit.judge.test_needs import FAILOVERS, NAS, copy, lacking, merged, r
 
 __all__ = ["spared"]
 
-DB, WEB, OTHER = "vm:101", "vm:102", "vm:103"
+DB = "vm:101"
+WEB = "vm:102"
+OTHER = "vm:103"
 Copied = Callable[..., None]
 
 
@@ -212,7 +214,8 @@ def test_after_the_proposed_line_a_restart_is_due_and_proves_the_guest(lab: Lab,
 def test_a_unit_that_is_not_enabled_is_named(lab: Lab, copied: Copied) -> None:
     copied(replace(lacking(), not_enabled=["snmpd.service"]))
     assert "`systemctl enable snmpd.service`" in web(lab).remedy
-    enable, backup = "qm guest exec 102 -- systemctl enable snmpd.service", "vzdump 102 --storage pbs"
+    enable = "qm guest exec 102 -- systemctl enable snmpd.service"
+    backup = "vzdump 102 --storage pbs"
     assert [repair.commands for repair in repairs(lab.status(guests=today()))] == [
         (f"{enable}  # on pve1", f"{backup}  # on pve1")
     ]

@@ -57,7 +57,8 @@ def test_heals_continue_the_chain_outside_the_sealed_folder(lab: Lab, was_extend
 
 
 def test_a_closed_journal_is_left_alone_before_its_seal_and_that_of_a_killed_run_is_continued(lab: Lab) -> None:
-    closed, killed = lab.run(), lab.run()
+    closed = lab.run()
+    killed = lab.run()
     for folder in (closed, killed):
         (folder / "MANIFEST").unlink()
     *lines, _ = (killed / "journal.jsonl").read_bytes().splitlines(keepends=True)
@@ -69,7 +70,8 @@ def test_a_closed_journal_is_left_alone_before_its_seal_and_that_of_a_killed_run
 
 
 def test_the_heals_of_another_run_are_refused(lab: Lab) -> None:
-    first, second = lab.run(), lab.run()
+    first = lab.run()
+    second = lab.run()
     heal(first, "healed")
     heals_of(first).rename(heals_of(second))
     with pytest.raises(EvidenceError, match="the chain is broken"):
@@ -117,7 +119,8 @@ def test_any_other_change_breaks_the_seal_of_an_extended_run(lab: Lab, change: s
 
 
 def test_no_command_writes_into_a_sealed_folder(lab: Lab, tmp_path: Path) -> None:
-    folder, other = lab.run(), lab.run()
+    folder = lab.run()
+    other = lab.run()
     (folder / "verdict.json").unlink()
     (tmp_path / "link").symlink_to(other / "verdict.json")
     before = contents(lab.reports)

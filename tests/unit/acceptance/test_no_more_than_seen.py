@@ -36,7 +36,8 @@ def restore(
     lab: Lab, guest: str, took: float | None = 40, limit: float | None = 900, days: float = 1, **opened
 ) -> None:
     """Seal a run that has restored the guest from a backup of that age."""
-    test, is_old = f"suites/{RESTORE}[{guest}]", days > 1
+    test = f"suites/{RESTORE}[{guest}]"
+    is_old = days > 1
     claims = [
         claim("restore_time", guest, took, limit, "accepted" if took else "not proven"),
         claim("backup_age", guest, days * DAY, 26 * 3600, "warning" if is_old else "accepted"),

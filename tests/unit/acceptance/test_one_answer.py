@@ -207,7 +207,8 @@ def test_the_last_screen_keeps_the_first_step_the_answer_and_the_verdict(lab: La
 def test_the_verdict_has_the_first_cause_with_its_whole_remedy(lab: Lab) -> None:
     lab.promise("2 min").run()
     _, verdict, environment = last_run(lab)
-    stored, record = StoredRun.read(verdict, environment), document(lab.combined(), grouped=True).summary
+    stored = StoredRun.read(verdict, environment)
+    record = document(lab.combined(), grouped=True).summary
     parts = last_screen.of_acceptance(stored, record, evidence=[], asks_for_a_run=True)
     *others, last = (line.text for line in last_screen.whole(parts).shown)
     cause = summarise(stored).causes[0]

@@ -14,8 +14,10 @@ from tests.unit.acceptance.conftest import NODES, NOW, Lab
 from tests.unit.acceptance.test_completeness import answers, turn
 from tests.unit.acceptance.test_no_more_than_seen import PROMISE, restore
 
-UNTRUE, LOST = "untrue-answer", "lost-warning"
-PAGE, FILE = "acceptance.html", "acceptance.json"
+UNTRUE = "untrue-answer"
+LOST = "lost-warning"
+PAGE = "acceptance.html"
+FILE = "acceptance.json"
 
 
 @pytest.fixture(autouse=True)

@@ -198,6 +198,7 @@ def test_the_pages_have_nodes_ticket_and_sentences(lab: Lab) -> None:
 
 
 def test_a_package_that_an_earlier_version_did_not_ask_about_is_no_update() -> None:
-    old, new = {"package corosync": "1"}, {"package corosync": "1", "package lvm2": "1"}
+    old = {"package corosync": "1"}
+    new = {"package corosync": "1", "package lvm2": "1"}
     assert updates(old, new) == []
     assert updates(new, new | {"package frr": "1"}) == ["frr: none → 1"]

@@ -226,7 +226,8 @@ def test_a_rejected_run_cannot_be_dropped(lab: Lab, signer: Signer, is_deleted: 
 
 
 def test_an_earlier_run_that_arrives_later_and_rejects_nothing_only_limits_the_result(lab: Lab, signer: Signer) -> None:
-    rejected, accepted = lab.run("no"), lab.run()
+    rejected = lab.run("no")
+    accepted = lab.run()
     elsewhere = shutil.move(accepted, lab.path.with_name("elsewhere"))
     folder = signer.write()
     shutil.copytree(rejected, rejected.with_name(f"{rejected.name}.copy"))
@@ -267,7 +268,8 @@ def test_a_record_names_the_key_that_signs_it(lab: Lab, signer: Signer) -> None:
 
 def test_an_invented_run_is_no_way_around(lab: Lab, signer: Signer) -> None:
     lab.run()
-    folder, invented = signer.write(), "20260101T000000Z-0000aaaa"
+    folder = signer.write()
+    invented = "20260101T000000Z-0000aaaa"
     with (folder / SOURCES).open("a") as sources:
         sources.write(f"{'0' * 64}  ../../{invented}/MANIFEST\n")
     signer.edit(folder / INPUTS, lambda inputs: inputs["runs"].append(inputs["runs"][0] | {"folder": invented}))
@@ -294,7 +296,8 @@ def test_a_record_without_one_of_its_runs_is_not_verified(lab: Lab, signer: Sign
 
 
 def test_what_happens_later_changes_nothing(lab: Lab, signer: Signer) -> None:
-    unsigned, killed = lab.run(), lab.run(node="pve2")
+    unsigned = lab.run()
+    killed = lab.run(node="pve2")
     shutil.rmtree(lab.run("no"))
     lab.run()
     whole = shutil.copytree(killed, lab.path.with_name("whole"))

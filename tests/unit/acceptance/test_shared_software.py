@@ -253,7 +253,8 @@ def test_another_node_takes_the_turn_of_one_that_cannot_be_emptied(lab: Lab) -> 
     accept(lab)
     due = job(lab, software(PATCH), reached=NODES[1:])
     assert (due.nodes, due.only) == (["pve2"], [AS_MASTER])
-    status, blocked = lab.status(software=software(PATCH)), {"pve1": NODE_NOT_GRANTED(node="pve1")}
+    status = lab.status(software=software(PATCH))
+    blocked = {"pve1": NODE_NOT_GRANTED(node="pve1")}
     assert [gap.id for gap in foresee_record(status, blocked).gaps] == ["pve1"]
     assert not foresee_record(status, blocked, tried=NODES).gaps
 

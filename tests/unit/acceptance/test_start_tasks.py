@@ -24,7 +24,9 @@ from tests.unit.acceptance.test_completeness import BACKUP, answers, booted, due
 
 __all__ = ["spared"]
 
-TESTED, LATER, RETESTED = "2026-01-03T09:00:00Z", "2026-01-03T20:00:00Z", "2026-01-04T09:00:00Z"
+TESTED = "2026-01-03T09:00:00Z"
+LATER = "2026-01-03T20:00:00Z"
+RETESTED = "2026-01-04T09:00:00Z"
 
 
 def test_the_first_guest_of_a_node_waits_for_its_own_start_task() -> None:

@@ -107,7 +107,9 @@ def test_a_package_that_the_earlier_run_did_not_record_is_not_compared() -> None
     def versions(**more: str) -> Versions:
         return Versions(software={"pve1": {"packages": {"corosync": "1", "lvm2": "1", **more}}})
 
-    released, first, second = versions(), versions(librbd1="1"), versions(librbd1="2")
+    released = versions()
+    first = versions(librbd1="1")
+    second = versions(librbd1="2")
     assert (second.updates_since(released), updates(released.by_part(), second.by_part())) == ([], [])
     assert second.updates_since(first) == updates(first.by_part(), second.by_part()) == ["librbd1: 1 → 2"]
 

@@ -88,7 +88,8 @@ def complete(lab: Lab) -> Lab:
 def test_a_proof_holds_for_a_quarter_for_all_readers(complete: Lab) -> None:
     assert complete.status().until == date(2026, 3, 31)
     for days, has_expired in ((40, False), (59, True)):
-        record, job = complete.status(days=days), due(complete, "pve1", days=days)
+        record = complete.status(days=days)
+        job = due(complete, "pve1", days=days)
         assert [not record.is_complete, is_overdue(complete, days), bool(job.reasons)] == [has_expired] * 3
 
 

@@ -57,7 +57,8 @@ def test_no_question_is_asked_twice(monkeypatch):
 @pytest.mark.parametrize(("is_written", "last_line"), [(True, "next:    run it"), (False, "next: paste it")])
 def test_the_plan_is_printed_once_after_the_questions(monkeypatch, capsys, is_written, last_line):
     def planned(options):
-        lines, offers = [f"restarts: {options.may_restart}"], [] if options.may_restart else [RESTART]
+        lines = [f"restarts: {options.may_restart}"]
+        offers = [] if options.may_restart else [RESTART]
         return 1, Handover("", "run it", suffices=True, offers=offers, next_step_by_hand="paste it", plan=lines)
 
     monkeypatch.setattr(plan, "_plan_and_propose", planned)

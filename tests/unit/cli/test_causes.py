@@ -16,7 +16,8 @@ from tests.support.fake_site import ManualClock, membership
 NOW = ManualClock().now()
 ON, OFF = (PowerReading(on, NOW, NOW, "ipmi") for on in (True, False))
 SILENT = Unreachable("silent")
-LEFT, MEMBER = membership("n1", offline=["n2"]), membership("n1", "n2")
+LEFT = membership("n1", offline=["n2"])
+MEMBER = membership("n1", "n2")
 
 
 @pytest.mark.parametrize(

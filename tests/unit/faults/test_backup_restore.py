@@ -31,7 +31,8 @@ FAULT = GuestRestored(
     100,
     (),
 )
-RUNNING, ENDED = TaskState("UPID:n1:1", 120, ""), TaskState("UPID:n1:1", 120, "OK")
+RUNNING = TaskState("UPID:n1:1", 120, "")
+ENDED = TaskState("UPID:n1:1", 120, "OK")
 STUB = {"memory": "128", "lock": "create", "digest": "0"}
 OURS = {"memory": "2048", "name": "shop", "tags": f"old;{TAG}", "net0": "virtio=BC:24:11:00:00:01,link_down=1"}
 FOREIGN = {"memory": "2048", "name": "mail", "tags": "gold"}
@@ -83,7 +84,8 @@ def observer(copies: Copies, disks: dict[str, int] | None = None) -> Observer:
     answers = methods(copies, "settings", "restores", "free", "created", "stop_task", "unlock", "destroy")
     node = fake_node(processes=Processes({}, "a boot", NOW, NOW))
     cluster = dict(recent_tasks=lambda: copies.others)
-    backups, storages = dict(disks=disks or {}), dict(defined={})
+    backups = dict(disks=disks or {})
+    storages = dict(defined={})
     return fake_observer(nodes=[node], copies=answers, backups=backups, storages=storages, cluster=cluster)
 
 

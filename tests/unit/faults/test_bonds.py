@@ -26,7 +26,8 @@ def observer(text: str) -> Observer:
 @pytest.mark.parametrize("text", [BOTH, IN_USE])
 def test_where_another_carries_it_may_be_lost(text: str) -> None:
     """In either mode: set down, and set up."""
-    seen, typed = observer(text), []
+    seen = observer(text)
+    typed = []
     state(seen.site.nodes["n1"], act=lambda *words: typed.append(" ".join(words)) or "")
     LOSS.preflight(seen)
     LOSS.inject(seen)

@@ -71,7 +71,8 @@ def cut(**changes: Any) -> CephNetworkCut:
     return CephNetworkCut(**{**given, **changes})
 
 
-KILLED, LOST = OsdKilled("ceph1", 0, 812), OsdLost("ceph1", 0, 812)
+KILLED = OsdKilled("ceph1", 0, 812)
+LOST = OsdLost("ceph1", 0, 812)
 REFUSED: list[tuple[Fault, Observer, str]] = [
     (KILLED, observer(active="failed\n"), "ceph-osd@0 on ceph1 does not run; there is nothing to break"),
     (LOST, observer(processes="1\n"), "ceph-osd@0 on ceph1 does not run; there is nothing to break"),

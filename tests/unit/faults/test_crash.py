@@ -214,7 +214,8 @@ class Pdu:
 
 def without_bmc(pdu: Pdu | None = None) -> Field:
     site = Field()
-    site.victim.bmc, site.victim.pdu = None, pdu
+    site.victim.bmc = None
+    site.victim.pdu = pdu
     return site
 
 
@@ -283,7 +284,9 @@ def test_a_dead_man_resets_who_is_no_member(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, online: int, times: int, earlier: bool
 ) -> None:
     """A real shell resets the node and leaves word of it; if there was word already, after the time to boot."""
-    members, word, done = tmp_path / "members", tmp_path / "crash-1.reset", tmp_path / "done"
+    members = tmp_path / "members"
+    word = tmp_path / "crash-1.reset"
+    done = tmp_path / "done"
     members.write_text(f'"cluster": {{ "quorate": 1 }},\n"n1": {{ "id": 1, "online": {online}, "ip": "10.0.0.1"}}\n')
     monkeypatch.setattr(crash_resets, "MEMBERS", str(members))
     monkeypatch.setattr("pytest_pveha.faults.power_commands.MEMBERS", str(members))
@@ -302,9 +305,11 @@ def test_a_dead_man_resets_who_is_no_member(
 def resets(fault: Fault, site: Field, seen: Observer, seconds: float) -> list[float]:
     """When the node was reset, in seconds, if the heal is tried every minute for so long."""
     assert site.victim.bmc is not None
-    begin, at = site.clock.now().mono, []
+    begin = site.clock.now().mono
+    at = []
     while site.clock.now().mono < begin + seconds * SECOND:
-        before, start = len(site.victim.bmc.told), site.clock.now().mono
+        before = len(site.victim.bmc.told)
+        start = site.clock.now().mono
         fault.heal(seen)
         at += [(site.clock.now().mono - begin) / SECOND] * (len(site.victim.bmc.told) - before)
         site.clock.seconds = start / SECOND + 60

@@ -19,7 +19,8 @@ from pytest_pveha.logbook.operator_questions import OperatorAnswer, Question
 from pytest_pveha.terms.finding import carried_by
 from tests.support.fake_site import fake_node, fake_site, methods
 
-BOOT, OTHER = "5f76b90a-0d1c-4d8c-8a55-0b6a52e9b0aa", "11111111-0d1c-4d8c-8a55-0b6a52e9b0aa"
+BOOT = "5f76b90a-0d1c-4d8c-8a55-0b6a52e9b0aa"
+OTHER = "11111111-0d1c-4d8c-8a55-0b6a52e9b0aa"
 START = LiveClock().now()
 
 
@@ -199,7 +200,8 @@ def test_else_it_cannot_be_told(host: Host) -> None:
 
 def test_who_was_out_of_reach_is_chased_until_it_is_found() -> None:
     """It is remembered, asked again only when it is there, and then clean."""
-    away, there = Host(reached=False), Host("n2", files=["power-cut-1.json"])
+    away = Host(reached=False)
+    there = Host("n2", files=["power-cut-1.json"])
     kept = dead_men_of(away, there)
     assert kept.disarm("power-cut-1") == []
     assert (kept.nodes_still_armed, there.files) == ({"n1"}, [])

@@ -109,7 +109,8 @@ TWO = replace(
 def test_of_two_halves_ceph_may_lose_either_and_not_both() -> None:
     """Where the cluster decides which side is lost, Ceph is asked about each by itself; a side that it cannot spare is
     named."""
-    east, west = frozenset({"n1"}), frozenset({"n2"})
+    east = frozenset({"n1"})
+    west = frozenset({"n2"})
     halves = Reach(east | west, sides=(east, west), quorum=QuorumLoss(splits=True))
     both = replace(CEPH, ok_to_stop=False, said="would become offline")
     spared = replace(TWO, device_votes=1, ceph=both, ceph_by_side={east: CEPH, west: CEPH})
@@ -756,7 +757,8 @@ def further(draw: st.DrawFn) -> tuple[KnownSite, Reach, tuple[Reach, ...]]:
         state = replace(state, never_touch=touched if draw(st.booleans()) else frozenset())
         free = draw(among(1, 30, 30, 30))
         state = replace(state, free_memory=dict.fromkeys(state.votes, free * GIB))
-    names, every = tuple(sorted(state.votes)), tuple(sorted(state.guests))
+    names = tuple(sorted(state.votes))
+    every = tuple(sorted(state.guests))
     some_nodes = some_of(names, 0, 2)
     some = some_of(every)
     kind = draw(among("osd", "mon", "storage", "device", "room", "room-cut", "by-hand", "restore", "old"))

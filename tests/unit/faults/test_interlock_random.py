@@ -54,7 +54,9 @@ def _restorable(draw: Draw) -> Case:
 
 
 def _copy_memory(draw: Draw) -> Case:
-    needed, free, node = draw(st.integers(1, 9)), draw(st.integers(0, 9)), draw(st.sampled_from(NAMES))
+    needed = draw(st.integers(1, 9))
+    free = draw(st.integers(0, 9))
+    node = draw(st.sampled_from(NAMES))
     known = draw(maybe)
     state = replace(MINE, free_memory={**dict.fromkeys(NAMES, 30 * GIB), node: free * GIB})
     if not known:
@@ -64,7 +66,8 @@ def _copy_memory(draw: Draw) -> Case:
 
 
 def _space(draw: Draw) -> Case:
-    used, size = draw(st.integers(0, 100)), draw(st.integers(1, 60))
+    used = draw(st.integers(0, 100))
+    size = draw(st.integers(1, 60))
     total = draw(st.sampled_from([100, 100, 100, None]))
     source = RestoreSource("ok", True, total and total * GIB, used * GIB)
     return replace(MINE, source=source), restoring(size, 1), total is None or used + size >= 100 * NEARFULL
@@ -81,7 +84,8 @@ def _never_touch(draw: Draw) -> Case:
     """By whichever way it is reached: with its node, by name, by its writes; or a node itself."""
     shielded = draw(st.sampled_from([*SIDS, *NAMES]))
     nodes = draw(st.one_of(st.just(frozenset[str]()), some_nodes))
-    named, hung = draw(some_guests), draw(some_guests)
+    named = draw(some_guests)
+    hung = draw(some_guests)
     homes = {"vm:101": "n1", "vm:102": "n1", "vm:103": "n2"}
     status = {sid: draw(st.sampled_from(["running", "stopped"])) for sid in SIDS}
     there = table(*(guest(sid, homes[sid], status=status[sid]) for sid in SIDS))
@@ -91,7 +95,8 @@ def _never_touch(draw: Draw) -> Case:
 
 
 def _bystanders(draw: Draw) -> Case:
-    permitted, nodes = draw(some_guests), draw(some_nodes)
+    permitted = draw(some_guests)
+    nodes = draw(some_nodes)
     homes = {"vm:101": "n1", "vm:102": "n1", "vm:103": "n2"}
     return (
         replace(HEALTHY, permitted=permitted),
@@ -102,21 +107,25 @@ def _bystanders(draw: Draw) -> Case:
 
 def _unseen(draw: Draw) -> Case:
     """By its own process alone it is known, on a node that is hit, or while writes hang anywhere."""
-    home, node = draw(st.sampled_from(NAMES)), draw(st.sampled_from(NAMES))
-    hung, shown = draw(some_guests), draw(st.booleans())
+    home = draw(st.sampled_from(NAMES))
+    node = draw(st.sampled_from(NAMES))
+    hung = draw(some_guests)
+    shown = draw(st.booleans())
     state = replace(MINE, running={home: frozenset({"vm:101" if shown else "vm:109"})})
     return state, Reach(frozenset({node}), guests=GuestLoss(hung=hung)), not shown and (home == node or bool(hung))
 
 
 def _paused(draw: Draw) -> Case:
-    status, home = draw(st.sampled_from(["running", "stopped", "paused", "unknown"])), draw(st.sampled_from(NAMES))
+    status = draw(st.sampled_from(["running", "stopped", "paused", "unknown"]))
+    home = draw(st.sampled_from(NAMES))
     state = replace(MINE, guests=table(guest("vm:101", home, status=status)))
     return state, ONE, home == "n1" and status in ("paused", "unknown")
 
 
 def _takeover(draw: Draw) -> Case:
     """HA takes n2, whether or not n3 has more room."""
-    size, left = draw(st.integers(1, 40)), draw(st.lists(st.integers(0, 40), min_size=2, max_size=2))
+    size = draw(st.integers(1, 40))
+    left = draw(st.lists(st.integers(0, 40), min_size=2, max_size=2))
     state = replace(
         MINE,
         guests=table(guest("vm:101", size=size)),
@@ -127,8 +136,10 @@ def _takeover(draw: Draw) -> Case:
 
 def _replicas(draw: Draw) -> Case:
     """What is replicated needs a replica wherever HA may start it; what is not is the gate's business."""
-    there, may = draw(st.sets(st.sampled_from(NAMES)).map(frozenset)), draw(st.one_of(st.none(), some_nodes))
-    replicated, home = draw(maybe), draw(st.sampled_from(["n1", "n2"]))
+    there = draw(st.sets(st.sampled_from(NAMES)).map(frozenset))
+    may = draw(st.one_of(st.none(), some_nodes))
+    replicated = draw(maybe)
+    home = draw(st.sampled_from(["n1", "n2"]))
     state = replace(
         MINE,
         guests=table(guest("vm:101", home)),
@@ -145,7 +156,9 @@ def _enough(draw: Draw) -> Case:
 
 
 def _membership_time(draw: Draw) -> Case:
-    token, consensus, nodes = draw(st.floats(1, 40)), draw(st.none() | st.floats(1, 60)), draw(maybe)
+    token = draw(st.floats(1, 40))
+    consensus = draw(st.none() | st.floats(1, 60))
+    nodes = draw(maybe)
     wish = replace(ONE, costs_membership=nodes)
     long = token + (1.2 * token if consensus is None else consensus) + 10 >= 50
     return replace(MINE, totem=Totem(token, consensus)), wish, nodes and long
@@ -153,7 +166,8 @@ def _membership_time(draw: Draw) -> Case:
 
 def _maintenance(draw: Draw) -> Case:
     """One that itself falls, or that we have emptied, was meant."""
-    there, emptied = draw(some_nodes), draw(st.one_of(st.just(frozenset[str]()), some_nodes))
+    there = draw(some_nodes)
+    emptied = draw(st.one_of(st.just(frozenset[str]()), some_nodes))
     return (
         replace(MINE, maintenance=there),
         replace(ONE, guests=GuestLoss(emptied=emptied)),
@@ -179,7 +193,8 @@ def _stoppable(draw: Draw) -> Case:
 
 
 def _room(draw: Draw) -> Case:
-    full, bytes_ = draw(st.floats(0.3, 1)), draw(st.sampled_from([0, GIB]))
+    full = draw(st.floats(0.3, 1))
+    bytes_ = draw(st.sampled_from([0, GIB]))
     assert CEPH.prediction is not None
     told = replace(CEPH.prediction, fullest=full, rebuild_bytes=bytes_)
     return replace(MINE, ceph=replace(CEPH, prediction=told)), ONE, bool(bytes_) and full >= CEPH.backfillfull
@@ -191,10 +206,8 @@ def _mons(draw: Draw) -> Case:
 
 
 def _sight(draw: Draw) -> Case:
-    api, ssh = (
-        draw(st.sets(st.sampled_from(NAMES)).map(frozenset)),
-        draw(st.sets(st.sampled_from(NAMES)).map(frozenset)),
-    )
+    api = draw(st.sets(st.sampled_from(NAMES)).map(frozenset))
+    ssh = draw(st.sets(st.sampled_from(NAMES)).map(frozenset))
     return replace(MINE, api_answered=api, ssh_answered=ssh), ONE, not api - {"n1"} or not ssh - {"n1"}
 
 
@@ -207,7 +220,8 @@ def _way(draw: Draw) -> Case:
 
 
 def _two_halves(draw: Draw) -> Case:
-    mode, splits = draw(maybe), draw(maybe)
+    mode = draw(maybe)
+    splits = draw(maybe)
     votes = Votes(True, 2, 2, 1 if mode else 2, frozenset({"2Node"} if mode else ()))
     state = replace(TWO, counted=all_say(votes, "n1", "n2"))
     return state, Reach(frozenset({"n1"}), quorum=QuorumLoss(splits=splits)), mode and splits
@@ -228,7 +242,8 @@ def _config(draw: Draw) -> Case:
 
 
 def _brief(draw: Draw) -> Case:
-    token, seconds = draw(st.floats(1, 10)), draw(st.floats(1, 60))
+    token = draw(st.floats(1, 10))
+    seconds = draw(st.floats(1, 60))
     left = 50 - 1.2 * token - max(4, token) - 2
     return replace(MINE, totem=Totem(token)), replace(ONE, act=Act(undone_by=seconds)), seconds > left
 
@@ -267,7 +282,8 @@ def _given_up(draw: Draw) -> Case:
 
 def _clocks(draw: Draw) -> Case:
     """What is left of a difference after both errors; a clock that nobody could read, or nearly."""
-    offset, error = draw(st.floats(-4, 4)), draw(st.floats(0.001, 2))
+    offset = draw(st.floats(-4, 4))
+    error = draw(st.floats(0.001, 2))
     read = draw(maybe)
     clocks = {**MINE.clocks, "n2": ClockOffset(offset, error)}
     if not read:
@@ -295,10 +311,8 @@ def _privileges(draw: Draw) -> Case:
 
 
 def _watchdog(draw: Draw) -> Case:
-    node, unit = (
-        draw(st.sampled_from(NAMES)),
-        draw(st.sampled_from(["watchdog-mux", "watchdog-mux.service", "corosync"])),
-    )
+    node = draw(st.sampled_from(NAMES))
+    unit = draw(st.sampled_from(["watchdog-mux", "watchdog-mux.service", "corosync"]))
     clients = draw(st.sampled_from([{}, {node: True}, {node: False}]))
     meant = draw(maybe)
     wish = Reach(frozenset({node}), act=Act(units=frozenset({(node, unit)}), resets=frozenset({node} if meant else ())))
@@ -330,7 +344,8 @@ def _can_be_asked(draw: Draw) -> Case:
 
 def _served(draw: Draw) -> Case:
     """A guest hangs without the server of its disk or CD image, unless it goes down with that node anyway."""
-    server, home = draw(st.sampled_from(NAMES)), draw(st.sampled_from(NAMES))
+    server = draw(st.sampled_from(NAMES))
+    home = draw(st.sampled_from(NAMES))
     key, value = draw(st.sampled_from([("scsi0", "nas:a"), ("ide2", "nas:iso/a,media=cdrom"), ("hookscript", "nas:a")]))
     cluster = SimpleNamespace(hardware_of=lambda homes: dict.fromkeys(homes, hardware({key: value})))
     site = replace(

@@ -28,7 +28,8 @@ def scenario(seen_from: str, *, ceph: bool = False) -> Any:
         node.ask.return_value.seen_from = seen_from
         nodes.append(node)
     made = Mock(reached=Nodes(nodes))
-    made.site.nodes, made.site.has_ceph = made.reached, ceph
+    made.site.nodes = made.reached
+    made.site.has_ceph = ceph
     made.site.cluster.ring_addresses.return_value = {"n1": ("10.0.0.1",), "n2": ("10.0.0.2",)}
     return made
 
@@ -47,7 +48,8 @@ def test_with_ceph_a_node_that_we_reach_through_another_is_not_isolated() -> Non
 
 def test_guests_that_no_watchdog_guards_are_not_isolated(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rules, "exist", lambda *_: False)
-    test, fault = scenario("192.0.2.5"), Isolation(TAG, "n1", ("10.0.0.2",), ("10.0.0.2",))
+    test = scenario("192.0.2.5")
+    fault = Isolation(TAG, "n1", ("10.0.0.2",), ("10.0.0.2",))
     test.site.cluster.manager.return_value.lrms = {"n1": Mock(guarded=True)}
     fault.preflight(test)
     test.reached["n1"].watchdog_has_clients.return_value = False

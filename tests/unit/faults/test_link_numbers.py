@@ -65,7 +65,8 @@ def refusal_of(fault: Any, faults: Faults) -> object:
 def test_the_rules_drop_that_link(
     monkeypatch: pytest.MonkeyPatch, links: tuple[int, ...], lost: int, by_switch: bool
 ) -> None:
-    faults, added = faults_on(links), {}
+    faults = faults_on(links)
+    added = {}
     monkeypatch.setattr(rules, "add", lambda node, tag, *traffic, deadline: added.update({node.name: traffic}))
     fault: Any = faults.switch_loss(f"sw-{lost}") if by_switch else faults.link_loss(faults.run.site.nodes, lost)
     assert refusal_of(fault, faults) is None

@@ -29,7 +29,11 @@ class Machine:
 
     def __init__(self, name: str, port: int, clock: ManualClock) -> None:
         self.clock = clock
-        self.port, self.mains, self.kernel, self.on, self.bmc_elsewhere = port, True, True, True, False
+        self.port = port
+        self.mains = True
+        self.kernel = True
+        self.on = True
+        self.bmc_elsewhere = False
         bmc = dict(power_state=self.power_state, fresh_power_state=self.power_state, set_power=self.set_power)
         operator = RackOperator("J. Doe", "", 60.0)
         self.node = fake_node(name, bmc=bmc, room="a", operator=operator, addresses=(("127.0.0.1", port),))
@@ -51,7 +55,8 @@ class Scene:
     """Two nodes, and a run that is about to ask for n1's cord."""
 
     def __init__(self, desk: OperatorInbox) -> None:
-        self.desk, self.clock = desk, state(ManualClock(0), connected=self._connected)
+        self.desk = desk
+        self.clock = state(ManualClock(0), connected=self._connected)
         self.n1, self.n2 = self._machines = Machine("n1", 9, self.clock), Machine("n2", 10, self.clock)
         cluster = dict(membership=self._membership, manager=manager(on=["n2"], nodes={}, lrms={}))
         self.site = fake_site(clock=self.clock, nodes=[self.n1.node, self.n2.node], cluster=cluster)
@@ -236,7 +241,8 @@ def test_seen_dead_and_back_nobody_has_to_say_so(scene: Scene) -> None:
         with pytest.raises(Unreachable):
             CORD.heal(healer)
     assert scene.asked() == [PULL, PLUG]
-    scene.n1.mains, scene.n1.on = True, False
+    scene.n1.mains = True
+    scene.n1.on = False
     assert CORD.healed(healer).verdict == "no"
     CORD.heal(healer)
     assert scene.n1.on

@@ -31,7 +31,8 @@ def fake(*tools: str, name: str = "n1", **answers: str) -> Any:
         return ""
 
     node: Any = fake_node(name, command=command, act=act)
-    node.typed, node.inputs = [], []
+    node.typed = []
+    node.inputs = []
     return node
 
 

@@ -213,7 +213,8 @@ def test_a_guest_that_the_api_does_not_tell_of_is_looked_for_on_the_nodes(how: s
     a_minute(watching, site)
     site.unread = True
     a_minute(watching, site)
-    site.unread, site.processes = False, {}
+    site.unread = False
+    site.processes = {}
     watching(view("n2", "n3"))  # once: it may be on its way
     site.clock.sleep(20)
     with finds("bystander-down vm:107"):
@@ -343,7 +344,8 @@ def test_guests_that_the_inner_fault_felled_are_excused_until_they_run() -> None
     watching = sentinel(ONE, site=site)
     inside(watching, TWO, "n2", "n3")  # by now the guest is on n2
     down = {"vm:107": replace(RAN["vm:107"], node="n2", status="stopped")}
-    site.guests_told, site.really = {**RAN, **down}, {"vm:107": "stopped"}
+    site.guests_told = {**RAN, **down}
+    site.really = {"vm:107": "stopped"}
     site.clock.sleep(20)
     watching(view("n3"))
     watching.end("fault-2")
@@ -367,7 +369,9 @@ def test_guests_that_the_inner_fault_felled_are_excused_until_they_run() -> None
 def test_its_own_questions_are_few() -> None:
     """With the two of every look the API is read at most twice a second, and each of its own is followed by a pause."""
     site = Field(has_ceph=True)
-    watching, looks, began = sentinel(ONE, site=site), 0, site.clock.now().mono
+    watching = sentinel(ONE, site=site)
+    looks = 0
+    began = site.clock.now().mono
     while site.clock.now().mono < began + 300 * SECOND:
         watching(view("n2", "n3"))
         looks += 1
@@ -385,7 +389,8 @@ def test_somebody_may_stop_it() -> None:
 def test_a_request_to_stop_reaches_the_holder_and_not_the_next_one(tmp_path: Path) -> None:
     """It is seen by whoever holds the site, and is gone for whoever takes it next."""
     environ = {"PVEHA_STATE": str(tmp_path)}
-    holder, other = Lease("site", environ), Lease("site", environ)
+    holder = Lease("site", environ)
+    other = Lease("site", environ)
     assert holder.holder() is None
     holder.take()
     assert other.holder() is not None

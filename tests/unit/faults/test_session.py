@@ -311,7 +311,8 @@ def test_a_heal_is_given_up_only_when_the_nodes_can_have_booted(bench: Bench, fa
 
 def test_a_heal_is_neither_forced_nor_given_up_while_it_makes_progress(bench: Bench) -> None:
     """A mark that comes again is no progress."""
-    new_marks, forced_at = 20, []
+    new_marks = 20
+    forced_at = []
 
     def marks() -> Iterator[int]:
         polls = len(bench.did("healing_marks"))

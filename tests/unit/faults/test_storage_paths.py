@@ -43,10 +43,13 @@ def iscsi(number: int, *, portal: int | None = None, works: bool = True) -> Path
     return Path(f"sd{'bcd'[number]}", works, session)
 
 
-A, B, DEAD = iscsi(0), iscsi(1), iscsi(1, works=False)
+A = iscsi(0)
+B = iscsi(1)
+DEAD = iscsi(1, works=False)
 FIBRE = (Path("sdb", True, None, "0x21", "0x51"), Path("sdc", True, None, "0x22", "0x52"))
 WHOLE = Lun("3600", (A, B), "dm-3", 120.0, "no_path_retry 24")
-UNQUEUED, BARE = replace(WHOLE, queues=0.0), replace(WHOLE, device="", queues=0.0)
+UNQUEUED = replace(WHOLE, queues=0.0)
+BARE = replace(WHOLE, device="", queues=0.0)
 
 
 def over(*paths: Path) -> Lun:

@@ -30,8 +30,11 @@ class Scene:
     """Two nodes with two corosync links, and a run that is about to have a switch pulled."""
 
     def __init__(self, desk: OperatorInbox) -> None:
-        self.desk, self.clock = desk, ManualClock(0)
-        self.links, self.device, self.mute = {0: True, 1: True}, True, False
+        self.desk = desk
+        self.clock = ManualClock(0)
+        self.links = {0: True, 1: True}
+        self.device = True
+        self.mute = False
         self.operators = {"sw-ring": RackOperator("J. Doe", "", 60.0)}
         self.site = fake_site(
             clock=self.clock,

@@ -131,7 +131,8 @@ def test_a_link_that_comes_or_goes_does_not_carry() -> None:
 
 def test_links_that_nobody_uses_carry_nothing() -> None:
     """Of a bond without an active aggregator no member carries; whoever is no root is not told which do."""
-    begin, end = LACP.index("Active Aggregator Info"), LACP.index("\nSlave Interface")
+    begin = LACP.index("Active Aggregator Info")
+    end = LACP.index("\nSlave Interface")
     none = LACP[:begin] + "bond bond0 has no active aggregator\n" + LACP[end:]
     found = parse_bond("n1", "bond0", none.replace("Aggregator ID: 2", "Aggregator ID: N/A").replace("down", "up"))
     assert [found.idle(each) for each in found.members] == ["an aggregator alone"] * 2

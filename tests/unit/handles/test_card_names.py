@@ -27,10 +27,15 @@ udevadm() {
     cat "$2.${last##*/}"
 }
 """
-NETWORK, SOURCED = "/etc/network/interfaces", "/etc/network/interfaces.d"
-RULES, LINK, PIN = "/etc/udev/rules.d/70-a.rules", "/etc/systemd/network/10-a.link", "/usr/local/lib/systemd/network"
-DEFAULT, USB = "/usr/lib/systemd/network/99-default.link", "/usr/lib/systemd/network/73-usb-net-by-mac.link"
-MAC, OTHER_MAC = "00:00:5e:00:53:1a", "00:00:5e:00:53:22"
+NETWORK = "/etc/network/interfaces"
+SOURCED = "/etc/network/interfaces.d"
+RULES = "/etc/udev/rules.d/70-a.rules"
+LINK = "/etc/systemd/network/10-a.link"
+PIN = "/usr/local/lib/systemd/network"
+DEFAULT = "/usr/lib/systemd/network/99-default.link"
+USB = "/usr/lib/systemd/network/73-usb-net-by-mac.link"
+MAC = "00:00:5e:00:53:1a"
+OTHER_MAC = "00:00:5e:00:53:22"
 RULE = f'SUBSYSTEM=="net", ACTION=="add", ATTR{{address}}=="{MAC}", NAME="lan0"\n'
 BY_PATH = "[Match]\nPath=pci-0000:04:00.0\n[Link]\nName=lan0\n"
 

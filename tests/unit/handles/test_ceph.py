@@ -123,7 +123,8 @@ ASKS = (
 
 def test_what_a_real_ceph_says() -> None:
     """Every question's answer, recorded on 16.2.15, in our types."""
-    one, deadline = node(Shell()), LiveClock().deadline(20)
+    one = node(Shell())
+    deadline = LiveClock().deadline(20)
     found = shell.osd_map(one, deadline)
     assert found.osds[0] == Osd(0, True, True, 1.0, "10.77.5.31", "10.77.6.31", up_from=13)
     assert found.pools[1] == Pool(1, "vmdata", 3, 2, 0, 32)
@@ -205,7 +206,8 @@ def test_scrubbing_is_clean() -> None:
 @pytest.mark.parametrize("word", ["inf", "-inf", "nan", "-nan"])
 def test_a_float_that_is_not_finite_spoils_only_itself(word: str) -> None:
     """Ceph 18.2.0 to 18.2.4 writes a bare inf in a healthy pool's read_balance. Texts stay as they are."""
-    dump, name = RECORDED["whole"]["osd dump"], f'a\\":{word},\\'
+    dump = RECORDED["whole"]["osd dump"]
+    name = f'a\\":{word},\\'
     pools = [{**dump["pools"][0], "pool_name": name, "read_balance": {"score_acting": "?", "all": ["?", "?"]}}]
 
     def read(**changes: Any) -> Any:

@@ -110,7 +110,8 @@ def test_what_another_run_holds_is_left_to_it(tmp_path: Path) -> None:
 
 def test_a_run_whose_lease_was_broken_neither_renews_nor_releases_the_next_one(tmp_path: Path) -> None:
     folder = tmp_path / "lease"
-    first, second = taken_by("aaaaaaaa", folder, None), taken_by("bbbbbbbb", folder, None)
+    first = taken_by("aaaaaaaa", folder, None)
+    second = taken_by("bbbbbbbb", folder, None)
     first.take()
     cluster_lease.break_lease(nodes(None), CLOCK, str(folder))
     second.take()

@@ -210,7 +210,8 @@ INC = "5f76b90a-0d1c-4d8c-8a55-0b6a52e9b0aa:27"
 
 def ledger(count: int) -> str:
     """So many lines, as the program writes them."""
-    before, lines = "0", []
+    before = "0"
+    lines = []
     for number in range(1, count + 1):
         ack = "-" if number == 1 else f"{number / 5 - 0.18:.2f}"
         body = f"{number} {INC} {number / 5:.2f} 1795335870 {ack}"

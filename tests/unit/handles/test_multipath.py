@@ -118,7 +118,8 @@ def test_what_is_not_understood_is_no_answer(answers: dict[str, Any]) -> None:
 
 def log(number: int, kind: str, until: float, *waits: tuple[float, float, str]) -> list[str]:
     """Return the log of a device that is read from second 100 on, and answers at once but for these waits."""
-    lines, at = [f"{number} {kind} 100.00 100.00 begun"], 100.0
+    lines = [f"{number} {kind} 100.00 100.00 begun"]
+    at = 100.0
     while at < until:
         _, ended, outcome = next((wait for wait in waits if wait[0] <= at < wait[1]), (at, at, "good"))
         lines.append(f"{number} {kind} {at:.2f} {ended:.2f} {outcome}")

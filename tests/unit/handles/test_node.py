@@ -112,7 +112,9 @@ def test_a_unit_that_is_not_there_hides_no_other() -> None:
 
     class Systemctl:
         def run(self, line: str, **_: object) -> CommandResult:
-            now, said, wrong = LiveClock().now(), "", ""
+            now = LiveClock().now()
+            said = ""
+            wrong = ""
             for unit in line.split()[2:]:
                 if unit == "corosync-qdevice":
                     wrong = f"Failed to get unit file state for {unit}.service: No such file or directory\n"

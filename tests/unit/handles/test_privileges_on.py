@@ -10,7 +10,8 @@ from pytest_pveha.handles.cluster.access import privileges, privileges_on
 from pytest_pveha.handles.wire.pve_api import PveApi, Reply
 from tests.support.fake_site import fake_api, reply
 
-ALL, LOOK = {"VM.Audit": 1, "VM.PowerMgmt": 1}, {"VM.Audit": 1}
+ALL = {"VM.Audit": 1, "VM.PowerMgmt": 1}
+LOOK = {"VM.Audit": 1}
 PATHS = ["/vms/101", "/vms/102", "/vms/103"]
 
 

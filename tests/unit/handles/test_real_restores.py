@@ -38,7 +38,8 @@ def test_vzdump_files_are_listed_newest_first() -> None:
 
 def test_a_restore_replaces_every_volume_of_these_backups() -> None:
     """Until then the configurations name the originals' volumes."""
-    vm, ct = backups("vm_config").contents(VM, "pve1", DEADLINE), backups("ct_config").contents(CT, "pve1", DEADLINE)
+    vm = backups("vm_config").contents(VM, "pve1", DEADLINE)
+    ct = backups("ct_config").contents(CT, "pve1", DEADLINE)
     assert kept_volumes(vm.settings, vm.saved) == []
     assert (new_volumes(vm.settings, vm.saved), new_volumes(ct.settings, ct.saved)) == ([32 << 20], [128 << 20])
     assert foreign_volumes(vm.settings, "vm:9001") == {"virtio0": "shared:101/vm-101-disk-0.raw"}

@@ -18,7 +18,8 @@ from pytest_pveha.inventory import SecretRef
 from pytest_pveha.results.comparison.changes import changes
 from pytest_pveha.terms.digests import digested
 
-VM, CT = "/etc/pve/nodes/pve1/qemu-server/101.conf:", "/etc/pve/nodes/pve1/lxc/102.conf:"
+VM = "/etc/pve/nodes/pve1/qemu-server/101.conf:"
+CT = "/etc/pve/nodes/pve1/lxc/102.conf:"
 STORAGES = "/etc/pve/storage.cfg:"
 
 
@@ -71,7 +72,8 @@ def test_the_lines_beside_a_secret_still_show_changes_between_runs() -> None:
 
 def test_the_whole_digests_of_older_journals_show_no_change() -> None:
     """Neither to a healer, who reads the site, nor between two runs."""
-    then, now = {"cipassword": "f52fbd32", "ostype": "604636e5"}, digested({"cipassword": "hunter2", "ostype": "l26"})
+    then = {"cipassword": "f52fbd32", "ostype": "604636e5"}
+    now = digested({"cipassword": "hunter2", "ostype": "l26"})
     assert now == then
     assert stored(now) != then
     assert changes(*({"site": {"configuration": {"vm:101": items}}} for items in (then, stored(now)))) == []
@@ -84,7 +86,8 @@ def test_a_child_program_gets_no_secret(tmp_path: Path, monkeypatch: pytest.Monk
         monkeypatch.setenv(name, "hunter2")
     SecretRef.parse("env:OUR_PBS_TOKEN")
     monkeypatch.setenv("PAGER_LOGIN", "its-own")
-    script, clock = tmp_path / "ping", LiveClock()
+    script = tmp_path / "ping"
+    clock = LiveClock()
     script.write_text(f"#!/bin/sh\nenv > {tmp_path}/seen\n")
     script.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}{os.pathsep}{os.environ['PATH']}")

@@ -22,12 +22,10 @@ def answered(*readings: Reading[str]) -> Answers:
 
 def test_each_question_has_its_own_answer() -> None:
     """One that fails, prints nothing or ends without a line's end leaves the others as they are."""
-    half, nothing, wrong, last = (
-        printed("printf", "half\na line"),
-        printed("true"),
-        printed("ls", "/nowhere"),
-        printed("echo", "last"),
-    )
+    half = printed("printf", "half\na line")
+    nothing = printed("true")
+    wrong = printed("ls", "/nowhere")
+    last = printed("echo", "last")
     told = answered(half, nothing, wrong, last)
     assert [told.of(each) for each in (half, nothing, last)] == ["half\na line", "", "last\n"]
     with pytest.raises(ProtocolError, match=r"node n1: `ls /nowhere` ended with status 1: .*No such file"):
@@ -36,7 +34,8 @@ def test_each_question_has_its_own_answer() -> None:
 
 def test_a_list_of_processes_has_the_question_in_it() -> None:
     """The shell that is asked is a process itself, and its last words are those that end an answer."""
-    processes, after = printed("ps", "-eww", "-o", "args="), printed("echo", "after")
+    processes = printed("ps", "-eww", "-o", "args=")
+    after = printed("echo", "after")
     told = answered(processes, after)
     assert "ps -eww -o args= && echo pveha" in told.of(processes)
     assert told.of(after) == "after\n"

@@ -288,7 +288,8 @@ def test_a_job_that_never_said_leaves_it_open() -> None:
 
 def test_failed_requests_are_counted_from_before_to_after() -> None:
     """What failed before the fault is not its doing; a count that began anew says nothing."""
-    before, after = seen("failed_requests/vm:1", "2", 90, 91), seen("failed_requests/vm:1", "5", 210, 211)
+    before = seen("failed_requests/vm:1", "2", 90, 91)
+    after = seen("failed_requests/vm:1", "5", 210, 211)
     found = judge_failed_requests(facts(before, after), "vm:1", {})
     assert (found.low, found.high) == (3, 3)
     for rows in ([before], [after], [before, seen("failed_requests/vm:1", "0", 210, 211)]):

@@ -52,7 +52,8 @@ class Bench:
         self.deadline = self.clock.deadline(10_000)
         self.status = 0
         self.reply: Any = ""
-        self.changes, self.full = folder / "changes.log", folder / "full.log"
+        self.changes = folder / "changes.log"
+        self.full = folder / "full.log"
         self.on_disk_when_sent = ""
         self.ssh = Ssh(SshTarget("pve1", "127.0.0.1"), self.clock)
         self.api = PveApi([Endpoint("pve1", "127.0.0.1")], "a@pve!b", str, Trust(fingerprints=("0" * 64,)), self.clock)
@@ -142,7 +143,8 @@ def test_a_change_is_on_disk_before_it_is_sent_and_stays_if_its_reply_is_lost(be
 
 
 def test_repeats_are_folded_unless_a_pause_separates_two_changes(bench: Bench) -> None:
-    bench.status, bench.reply = 1, "no quorum"
+    bench.status = 1
+    bench.reply = "no quorum"
     for pause in (0, 10, 10, 600):
         bench.clock.seconds += pause
         bench.ssh.run("touch x", acts=True)
@@ -369,7 +371,8 @@ def test_a_migration_that_we_asked_of_ha_is_listed_with_its_own_end(bench: Bench
     bench.clock.seconds = 100
     bench.reply = queueing["upid"] if path.startswith("/nodes") else None
     bench.api.post(path, deadline=bench.deadline)
-    earlier, ours = ended_task("qmigrate", "OK", 50), ended_task("qmigrate", "migration aborted", 115)
+    earlier = ended_task("qmigrate", "OK", 50)
+    ours = ended_task("qmigrate", "migration aborted", 115)
     migrations = [line for line in task_lines(bench, ours, queueing, earlier) if "qmigrate" in line]
     assert migrations == [f"pve1: qmigrate 101 ({ours['upid']}, 2 s) -> FAILED: migration aborted"]
 

@@ -89,7 +89,8 @@ def test_only_restores_of_production_do_without_test_guests() -> None:
     def breaking(guest: str, *families: str) -> Any:
         return stub(declared=True, footprint=stub(families=families, guest=guest))
 
-    restore, ours = breaking("vm:100", "restore"), {"vm:9100"}
+    restore = breaking("vm:100", "restore")
+    ours = {"vm:9100"}
     assert only_restores([restore, stub(declared=None, footprint=stub(guest=None))], ours)
     for other in (breaking("vm:9100", "restore"), breaking("vm:100", "restore", "power"), breaking("vm:100")):
         assert not only_restores([restore, other], ours)
@@ -119,9 +120,11 @@ def test_only_restores_of_production_do_without_test_guests() -> None:
     ],
 )
 def test_a_guessed_method_points_to_what_exists(guess: str, expected: str) -> None:
-    node, without_bmc = Node("pve1", None, stub(), LiveClock(), ()), Node("pve2", None, None, LiveClock(), ())
+    node = Node("pve1", None, stub(), LiveClock(), ())
+    without_bmc = Node("pve2", None, None, LiveClock(), ())
     node.pdu = stub()
-    bmc, guest = NodeBmc("pve1", node.bmc, LiveClock()), Guest("vm:100", "", None, ())
+    bmc = NodeBmc("pve1", node.bmc, LiveClock())
+    guest = Guest("vm:100", "", None, ())
     with pytest.raises(AttributeError) as missing:
         attrgetter(guess)(stub(node=node, bmc=bmc, guest=guest, faults=Faults(stub())))
     said = advice(missing.value, [node, without_bmc])

@@ -131,7 +131,8 @@ def test_a_result_says_what_the_test_did_not_show() -> None:
 
 
 def test_the_restore_of_a_vm_without_an_agent_has_passed_and_says_what_nobody_can_read() -> None:
-    screen, test = Screen(isatty=False), judged("accepted", ("restore_time", 60, "accepted"))
+    screen = Screen(isatty=False)
+    test = judged("accepted", ("restore_time", 60, "accepted"))
     progress(screen).result(replace(test, without_agent=True))
     written = " ".join(screen.written.getvalue().split())
     assert ("passed: restored in" in written, FILES_UNREAD in written, "not passed" in written) == (True, True, False)
@@ -240,7 +241,8 @@ def test_a_failure_is_printed_at_once() -> None:
 
 @pytest.mark.parametrize(("without_fault", "word"), [(True, "can't tell"), (False, "failed")])
 def test_a_log_has_the_reports_word_for_a_dirty_test(without_fault: bool, word: str) -> None:
-    screen, dirty = Screen(isatty=False), report("failed", "dirty", "dirty: vm:101 is away")
+    screen = Screen(isatty=False)
+    dirty = report("failed", "dirty", "dirty: vm:101 is away")
     judged = JudgedTest("one", verdict="dirty", without_fault=without_fault)
     dirty.user_properties += properties(judged, simulated=True)
     progress(screen).pytest_runtest_logreport(dirty)
@@ -275,7 +277,8 @@ def test_readiness_tests_that_pass_share_a_line() -> None:
 
 def test_only_a_terminal_gets_lines_broken_and_never_inside_a_command() -> None:
     text = f"{'word ' * 18}check: pveha verify reports/latest"
-    terminal, log = Screen(isatty=True), Screen(isatty=False)
+    terminal = Screen(isatty=True)
+    log = Screen(isatty=False)
     progress(terminal).prose(text)
     progress(log).prose(text)
     assert terminal.lines == [f"{'word ' * 18}check:", "  pveha verify reports/latest"]

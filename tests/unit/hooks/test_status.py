@@ -24,7 +24,8 @@ class FakeRun:
     """What a status reads of a run. It has no cluster that could be asked."""
 
     def __init__(self) -> None:
-        self.up, self.down = set(PRODUCTION), set[str]()
+        self.up = set(PRODUCTION)
+        self.down = set[str]()
         answers = SimpleNamespace(
             good_since=lambda guest: 1 if guest.sid in self.up else None, silent=lambda guest: guest.sid in self.down
         )
@@ -59,7 +60,8 @@ def terminal(run: FakeRun, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[Pr
     """A progress on 80 columns, its screen, and the pipe into which its ticker draws."""
     for name, value in {"TERM": "xterm", "COLUMNS": "80", "LINES": "24"}.items():
         monkeypatch.setenv(name, value)
-    screen, (reading, writing) = Screen(isatty=True), os.pipe()
+    screen = Screen(isatty=True)
+    (reading, writing) = os.pipe()
     monkeypatch.setattr(screen.written, "fileno", lambda: writing)
     shown = progress(screen)
     shown.follow(run.status)

@@ -86,7 +86,8 @@ def judged(
     edit: Callable[[list[Entry]], list[Entry]] = list,
 ) -> Verdict:
     """Judge a run with that fault, whose alert is due after 60 s."""
-    clock, heard = ManualClock(0, EPOCH, late_tasks=True), list[Entry]()
+    clock = ManualClock(0, EPOCH, late_tasks=True)
+    heard = list[Entry]()
     monitoring = Monitoring(cast("Any", Source(clock, listed, fails)), 60, 5, NAMES, expect or {})
     listener = AlertListener(monitoring, clock, lambda kind, data: heard.append(Entry(kind, data)))
     for number, second in enumerate(readings):
@@ -105,8 +106,11 @@ def result(verdict: Verdict) -> tuple[str, str]:
     return row.verdict, row.finding.code if row.finding else ""
 
 
-ACCEPTED, NONE, UNCLEAR = ("accepted", ""), ("rejected", "no-alert"), ("inconclusive", "alert-unclear")
-UNREAD, SHORT = ("inconclusive", "alerts-unread"), ("not proven", "fault-shorter-than-alert")
+ACCEPTED = ("accepted", "")
+NONE = ("rejected", "no-alert")
+UNCLEAR = ("inconclusive", "alert-unclear")
+UNREAD = ("inconclusive", "alerts-unread")
+SHORT = ("not proven", "fault-shorter-than-alert")
 DOWN = Listed("NodeDown pve1")
 
 

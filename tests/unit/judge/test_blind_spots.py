@@ -30,7 +30,8 @@ from tests.support.journal_builder import (
     seen,
 )
 
-VICTIM, BYSTANDER = "tcp:vm:101", "tcp:vm:102"
+VICTIM = "tcp:vm:101"
+BYSTANDER = "tcp:vm:102"
 END = 900
 
 

@@ -40,7 +40,8 @@ def facts(*entries: Entry, cut: tuple[Entry, ...] = CUT) -> TestFacts:
 def noted(what: str, *changes: tuple[float, str]) -> list[Entry]:
     """What it was when first looked at, and what it became between the look before each moment and that one."""
     (at, first), *later = changes
-    rows, old = [seen(what, None, first, at, at + 0.1, "ceph")], first
+    rows = [seen(what, None, first, at, at + 0.1, "ceph")]
+    old = first
     for moment, new in later:
         rows.append(seen(what, old, new, moment - EVERY, moment, "ceph"))
         old = new
@@ -64,7 +65,8 @@ def test_the_outage_lies_within_its_bounds(begin: float, length: float, phase: f
     def look_after(moment: float) -> float:
         return phase + EVERY * (int((moment - phase) // EVERY) + 1)
 
-    first, last = look_after(begin), look_after(begin + length)
+    first = look_after(begin)
+    last = look_after(begin + length)
     rows = noted("ceph/serving", (-10, "yes"), (first, "no"), (last, "yes")) if first < last else []
     low, high = of(ceph.judge_unserved, *rows)
     if rows:

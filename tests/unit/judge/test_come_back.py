@@ -486,7 +486,8 @@ def test_no_boot_replaces_one_that_showed_more(old: RecoveryTimes, new: Recovery
     assert (boot.low, boot.high, boot.ended) == expected
 
 
-OLD_CPU, NEW_CPU = {"CPU type": "kvm64"}, {"CPU type": "host"}
+OLD_CPU = {"CPU type": "kvm64"}
+NEW_CPU = {"CPU type": "host"}
 
 
 @pytest.mark.parametrize(("then", "result"), [(NEW_CPU, "accepted"), (None, "accepted"), (OLD_CPU, "not shown")])

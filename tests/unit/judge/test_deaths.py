@@ -33,7 +33,8 @@ def facts(*lines: Seen, effect: tuple[float, float] = (100.0, 100.2)) -> TestFac
     fault = FaultRecord(
         "daemon-killed-1", "DaemonKilled", {"node": "pve3"}, "t", bites_when_seen=True, before=low, effect="yes"
     )
-    fault.effect_low, fault.effect_high = low, high
+    fault.effect_low = low
+    fault.effect_high = high
     return TestFacts("t", faults=[fault], seen=list(lines))
 
 
@@ -191,7 +192,9 @@ def test_the_watchdog_is_named() -> None:
 class Named:
     """A node, or a guest."""
 
-    name, sid, tier = "pve3", "vm:101", "gold"
+    name = "pve3"
+    sid = "vm:101"
+    tier = "gold"
 
 
 def test_claims_name_their_node() -> None:
@@ -207,7 +210,9 @@ def test_claims_name_their_node() -> None:
 )
 def test_the_truth_lies_within(died: float, looks: list[float], lost: set[int]) -> None:
     """However often one looked, and whatever packets were lost before: the true death is within the bounds."""
-    lines, last, moment = [], ("yes", 99.9), 100.0
+    lines = []
+    last = ("yes", 99.9)
+    moment = 100.0
     for number, pause in enumerate(looks):
         moment += pause
         answered = moment < died and not (number in lost and moment + 5.0 < died - 5.0)

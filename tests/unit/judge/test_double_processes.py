@@ -10,7 +10,8 @@ RUNS_ON = (NEVER, NEVER)
 
 
 def test_a_process_that_ends_beside_an_older_one_is_left_out():
-    first, double = ("pve1", ValuePeriod((0, 1), RUNS_ON)), ("pve2", ValuePeriod((10, 11), (20, 21)))
+    first = ("pve1", ValuePeriod((0, 1), RUNS_ON))
+    double = ("pve2", ValuePeriod((10, 11), (20, 21)))
     assert without_doubles([first, double]) == [first]
 
 

@@ -20,7 +20,9 @@ EXPECTED = {"condition": "guests are home", "within": 60, "saw": "vm:101 on pve2
 
 def shared(entries: Iterable[Entry], *more: Entry) -> list[Entry]:
     """The builder's run, in which an event broke everything, and this test and another one only claim."""
-    opened, rest, claims = [], [], []
+    opened = []
+    rest = []
+    claims = []
     for entry in entries:
         if entry.kind == "test.open":
             opened += [Entry(entry.kind, {**entry.data, "id": EVENT, "event": True}, EVENT)]
@@ -30,7 +32,8 @@ def shared(entries: Iterable[Entry], *more: Entry) -> list[Entry]:
             claims.append(entry)
         else:
             rest.append(Entry(entry.kind, entry.data, EVENT))
-    end, rest = rest[-2:], [*rest[:-2], *more]
+    end = rest[-2:]
+    rest = [*rest[:-2], *more]
     tests = [
         line
         for test, title in ((TEST, "It recovers"), (OTHER, "It comes home"))
@@ -126,7 +129,8 @@ def test_a_test_shares_no_blind_spots_of_another_fault() -> None:
         seen=[Seen(what="runs/vm:101@pve1", new="running")],
         faults=[isolation],
     )
-    with_the_fault, without_it = replace(event), replace(event, faults=[])
+    with_the_fault = replace(event)
+    without_it = replace(event, faults=[])
 
     with_the_fault.share_index(event)
     without_it.share_index(event)

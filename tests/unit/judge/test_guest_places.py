@@ -32,7 +32,9 @@ class Named:
 def facts(*seen: Seen, heal: float | None = 200, claimed: float | None = 500) -> TestFacts:
     """A node n1 that was told to go down at 100 s, healed at 200; claims were made at 500."""
     fault = FaultRecord("clean-reboot-1", "CleanReboot", dict(VICTIM), "t", before=100 * S, after=100 * S)
-    fault.effect, fault.effect_low, fault.effect_high = "yes", 100 * S, 102 * S
+    fault.effect = "yes"
+    fault.effect_low = 100 * S
+    fault.effect_high = 102 * S
     fault.heal_at = None if heal is None else round(heal * S)
     found = TestFacts("t", seen=list(seen), faults=[fault])
     found.claimed_at = None if claimed is None else round(claimed * S)
@@ -124,7 +126,8 @@ def test_times_are_bounded_by_what_was_seen() -> None:
 
 
 def test_a_guest_is_misplaced_only_if_we_waited_for_its_failback() -> None:
-    test, homes = facts(*placed("n2", 120, 121)), {"homes": {"vm:101": ["n1"]}}
+    test = facts(*placed("n2", 120, 121))
+    homes = {"homes": {"vm:101": ["n1"]}}
     test.expects.append(ExpectLine(outcome="cant_tell", code=FAILBACK))
     with pytest.raises(Inconclusive, match="failback"):
         guest_places.judge_misplaced(test, "vm:101", homes)
@@ -159,7 +162,8 @@ def test_moves_are_counted_until_the_claim(journey: Journey) -> None:
         at = 210 + 10 * number
         for state in (f"migrate@{before.partition('@')[2]}", f"started@{node}"):
             steps.append(saw("service/vm:101", before, state, at, at + 1))
-            before, at = state, at + 3
+            before = state
+            at = at + 3
     put_back = saw("service/vm:101", before, "started@elsewhere", 600, 601)
     truth = sum(left != right for left, right in pairwise(("n2", *journey.nodes)))
     assert guest_places.judge_moves(facts(*start, *steps, put_back), "vm:101", {}) == counted(truth, truth)

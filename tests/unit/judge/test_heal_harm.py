@@ -9,7 +9,8 @@ import pytest
 from pytest_pveha.judge.heal_harm import HealHarm, harm_by_heals
 from tests.support.journal_builder import Entry, S, chained, run_open, seen
 
-VM, CT = "vm:101", "ct:103"
+VM = "vm:101"
+CT = "ct:103"
 
 
 def change(what: str, sid: str, state: str = "open") -> Entry:
@@ -31,7 +32,8 @@ def harm(sid: str, by_run: list[Entry], by_heal: list[Entry]) -> HealHarm:
     return harm_by_heals(chained([run_open(), *by_run, *healed])).get(sid, HealHarm())
 
 
-AWAY, HOME = change("moved", VM), change("moved", VM, "undone")
+AWAY = change("moved", VM)
+HOME = change("moved", VM, "undone")
 
 
 @pytest.mark.parametrize(

@@ -200,7 +200,8 @@ def watched(probe: str, what: str) -> Entry:
 def test_a_guest_that_we_could_not_ask_may_be_down_since_its_last_answer(kind: str) -> None:
     """The API fails with the guest's node, so the outage's start is unknown. The upper bound has the whole gap."""
     run = [entry for entry in accepted_run() if entry.kind not in ("samples", "seen", "watch")]
-    good, unknown = samples("agent:vm:101", "good", -30, 0), samples("agent:vm:101", "unknown", 4, 56)
+    good = samples("agent:vm:101", "good", -30, 0)
+    unknown = samples("agent:vm:101", "unknown", 4, 56)
     rest = [samples("agent:vm:101", "bad", 60, 100), samples("agent:vm:101", "good", 100.1, 200)]
     measured = judge_downtime(facts([*run, watched("agent:vm:101", kind), good, unknown, *rest]), "vm:101", {})
     assert (measured.low, measured.high) == pytest.approx((40, 100.1), abs=0.01)
@@ -224,7 +225,8 @@ def test_a_blind_spot_within_an_outage_is_not_certain() -> None:
 
 # recovery time
 
-GOOD, BAD = "good", "bad"
+GOOD = "good"
+BAD = "bad"
 PLANS: list[tuple[str, list[tuple[str, float, float]], tuple[float, float] | str]] = [
     ("plain", [(GOOD, -30, 0), (BAD, 0.1, 100), (GOOD, 100.1, 200)], (99.5, 100.602)),
     ("flapping", [(GOOD, -30, 0), (BAD, 0.1, 60), (GOOD, 60.1, 65), (BAD, 65.1, 80), (GOOD, 80.1, 99)], (79.5, 80.602)),
@@ -268,7 +270,8 @@ def never_silent(kind: str, started: float, *streaks: tuple[float, float], prove
     start = seen("process_start/vm:101@pve1", None, "started", started - 1, started)
     test = facts([*entries, start, *(samples(probe, GOOD, *streak, worst_gap=4 * S) for streak in streaks)])
     (broken,) = test.faults
-    broken.proves, broken.of = proves, ("vm:101",)
+    broken.proves = proves
+    broken.of = ("vm:101",)
     return test
 
 

@@ -29,9 +29,13 @@ from pytest_pveha.terms.crashed_disks import mount_wait
 from tests.support.journal_builder import TEST, Entry, chained, ns
 from tests.unit.judge.test_come_back import journal, restore_of
 
-SHOP, DB, DNS, NAS = "vm:200", "vm:201", "vm:202", "10.0.0.5"
+SHOP = "vm:200"
+DB = "vm:201"
+DNS = "vm:202"
+NAS = "10.0.0.5"
 FAILOVERS = {"other": Timed(120, 121)}
-WHOLE, LACKING = Services([80], compared=True), Services(compared=True, closed=[80])
+WHOLE = Services([80], compared=True)
+LACKING = Services(compared=True, closed=[80])
 
 
 def copy(high: float = 20, together: int = 3, **group: Any) -> Timed:

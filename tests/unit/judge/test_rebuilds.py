@@ -43,7 +43,8 @@ def rebuild(clean: float | None = 705, *more: Entry, load_until: int = 720) -> T
         *more,
     ]
     test = gather(chained(entries)).tests[TEST]
-    test.faults[0].heal_at, test.load = ns(720), LOAD
+    test.faults[0].heal_at = ns(720)
+    test.load = LOAD
     test.load_windows = [
         LoadWindow(ns(at), ns(at + 5), [(50, 500)] if at < 595 else [(200, 245), (3000, 5)])
         for at in range(-20, load_until, 5)

@@ -22,7 +22,8 @@ def facts(*expects: dict[str, Any], injected: bool = True) -> TestFacts:
         "guest-restored-1", "GuestRestored", {"sid": "vm:101", "size": 600 << 20}, "t", restores="vm:101"
     )
     if injected:
-        fault.before, fault.after = 100 * SECOND, 101 * SECOND
+        fault.before = 100 * SECOND
+        fault.after = 101 * SECOND
     return TestFacts("t", faults=[fault], expects=[ExpectLine.from_json(row) for row in expects])
 
 

@@ -360,7 +360,8 @@ def run_with_outage(seconds: float, *claims: Entry, **guest: Any) -> list[Entry]
         if entry.data.get("measure") not in ("recovery_time", "downtime", "not_before_death")
         and not (entry.data.get("probe") == "tcp:vm:101" and entry.kind == "samples" and entry.data["last"] > ns(0))
     ]
-    bad, good = samples("tcp:vm:101", "bad", 0, seconds), samples("tcp:vm:101", "good", seconds + 0.1, 900)
+    bad = samples("tcp:vm:101", "bad", 0, seconds)
+    good = samples("tcp:vm:101", "good", seconds + 0.1, 900)
     return [*entries[:-3], *claims, bad, *([good] if seconds < 900 else []), *entries[-3:]]
 
 
@@ -560,7 +561,8 @@ def test_a_bystander_must_go_on_answering(seconds: int, verdict: str) -> None:
     """A live migration's pause is none, and a lost packet neither."""
     probe = "tcp:vm:103"
     watch = Entry("watch", {"probe": probe, "subject": "vm:103", "what": "tcp", "period_ms": 1000}, TEST)
-    good, bad = samples(probe, "good", -30, 9.9), samples(probe, "bad", 10, 10 + seconds)
+    good = samples(probe, "good", -30, 9.9)
+    bad = samples(probe, "bad", 10, 10 + seconds)
     assert beside(watch, good, bad, samples(probe, "good", 10.1 + seconds, 500))["verdict"] == verdict
 
 
@@ -602,7 +604,8 @@ def test_a_guest_may_reboot_itself() -> None:
 
 def test_the_half_that_wins_a_split_is_a_bystander() -> None:
     """The plan can only guess which half loses; the reset shows it."""
-    reset, silent = seen("boots/pve1", "a", "b", 0, 60), probed("tcp", "vm:103", (200, 220))
+    reset = seen("boots/pve1", "a", "b", 0, 60)
+    silent = probed("tcp", "vm:103", (200, 220))
     about = {"about": {"of": ["pve1", "pve2"], "down": ["pve1", "pve2"]}}
     assert "vm:103" not in subjects(beside(reset, *silent, **about), "bystander-outage")
     split = beside(reset, *silent, **about, params={"node": "pve1", "halves": True})
@@ -682,7 +685,8 @@ def test_a_vm_that_powered_itself_off_was_not_harmed() -> None:
 
 def test_a_vm_that_fails_inside_its_qemu_is_harmed() -> None:
     """A snapshot may pause it, and an update may take two reboots."""
-    there, paused = runs("vm:107", "pve2", -20), seen("halts/vm:107", None, "paused", 100, 130)
+    there = runs("vm:107", "pve2", -20)
+    paused = seen("halts/vm:107", None, "paused", 100, 130)
     assert codes(beside(*there, paused)) == ["vm-paused"]
     assert beside(*there, paused, tasks=[task("qmsnapshot", "107", 125, 135)])["verdict"] == "accepted"
     reboots = [seen("reboots/vm:107", None, "rebooted", at, at + 30) for at in (100, 200, 300)]
@@ -693,7 +697,8 @@ def test_a_vm_that_fails_inside_its_qemu_is_harmed() -> None:
 
 def test_a_qemu_that_only_the_journal_tells_of_is_a_second_process() -> None:
     """Unless a migration to that node was given up."""
-    there, ended = runs("vm:107", "pve2", -20), seen("ended/vm:107@pve1", None, "ended", 300, 305)
+    there = runs("vm:107", "pve2", -20)
+    ended = seen("ended/vm:107@pve1", None, "ended", 300, 305)
     assert "pve1 and pve2 both ran it" in beside(*there, ended)["reason"]
     assert beside(*there, ended, tasks=[task("qmigrate", "107", 280, 299)])["verdict"] == "accepted"
 
@@ -714,6 +719,7 @@ def test_a_container_that_a_colleague_moves_must_return_within_its_rto(seconds: 
         scene=SceneLine(guests={"ct:104": SceneGuest(rto=300)}),
         told=lambda what: [],
     )
-    begin, end = 110 * SECOND, (110 + seconds) * SECOND
+    begin = 110 * SECOND
+    end = (110 + seconds) * SECOND
     outage = SimpleNamespace(start_low=begin, start_high=begin, end_low=end, end_high=end)
     assert downtimes._by_people(facts, "ct:104", outage) is excused

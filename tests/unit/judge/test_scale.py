@@ -45,8 +45,10 @@ def site(guests: int) -> TestFacts:
 def passes(guests: int) -> tuple[int, int]:
     """How often all that was seen, and all that was sampled, is gone through to judge so many guests."""
     test = site(guests)
-    observed, sampled = Counted(test.seen), Counted(test.runs)
-    test.seen, test.runs = observed, sampled
+    observed = Counted(test.seen)
+    sampled = Counted(test.runs)
+    test.seen = observed
+    test.runs = sampled
     verdicts = [claims.evaluate(test, each).verdict for each in test.claims]
     assert "accepted" in verdicts
     assert "running" in {phase.name for phase in phases(test)}

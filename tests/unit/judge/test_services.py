@@ -32,7 +32,8 @@ def watch(probe: str, **keys: int) -> Entry:
 
 def probed(*outages: tuple[float, float], until: float = 900) -> list[Entry]:
     """The service answers well except between these moments."""
-    entries, since = [watch(PROBE)], -30.0
+    entries = [watch(PROBE)]
+    since = -30.0
     for begin, end in outages:
         entries += [samples(PROBE, "good", since, begin - 0.1), samples(PROBE, "bad", begin, end)]
         since = end + 0.1

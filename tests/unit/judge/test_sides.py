@@ -59,7 +59,8 @@ def cut_off(*nodes: str) -> list[Entry]:
     """Each of these nodes was missed and fenced, one ten seconds after the other, and its guest started on pve3."""
     found = []
     for late, node in enumerate(nodes):
-        guest, later = f"vm:10{late + 1}", 10.0 * late
+        guest = f"vm:10{late + 1}"
+        later = 10.0 * late
         found += [
             seen(f"membership/{node}", "online", "offline", 7, 8),
             seen(f"node_status/{node}", "online", "unknown", 16 + later, 17 + later),

@@ -19,7 +19,8 @@ from tests.support.journal_builder import TEST, Entry, accepted_run, chained, ns
 MS = 1_000_000
 SID = "vm:101"
 PROBE = "tcp:vm:101"
-BEFORE, AFTER = (-15.0, -2.0), (480.0, 490.0)
+BEFORE = (-15.0, -2.0)
+AFTER = (480.0, 490.0)
 """Seconds about the fault; the builder's fault is healed before the latter."""
 
 

@@ -15,7 +15,8 @@ from pytest_pveha.results.report.causes import GuestNames
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed
 from tests.unit.judge.test_timing_probes import probed
 
-TEST_GUEST, SHOP = "vm:9100", "vm:101"
+TEST_GUEST = "vm:9100"
+SHOP = "vm:101"
 
 
 @pytest.mark.parametrize("text", ["vm:9100 is late", "guest vm:9100 is late", "test guest vm:9100 is late"])

@@ -234,7 +234,8 @@ def test_every_fence_path_of_the_cluster_counts() -> None:
     survey, cut = (f"suites/{path}" for path in fence.tests)
     paths = [PathLine(one, other, "yes", own="yes", may="yes") for one, other in (("pve1", "pve2"), ("pve2", "pve1"))]
     opened = RunOpen.from_json({"rules": RULES})
-    two, three = ("pve1", "pve2"), ("pve1", "pve2", "pve3")
+    two = ("pve1", "pve2")
+    three = ("pve1", "pve2", "pve3")
     for nodes, victims, verdict in ((two, two, "accepted"), (three, three, "not proven"), (two, two[:1], "not proven")):
         cuts = TestFacts(cut, faults=[FaultRecord("f", "F", {}, "t", before=1, of=victims)])
         found = {"nodes": dict.fromkeys(nodes, "online")}

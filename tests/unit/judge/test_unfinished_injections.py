@@ -10,7 +10,8 @@ from tests.corpus import journals
 
 
 def test_crashes_and_outages_count_without_the_line_of_the_injection():
-    lines, unwritten = journals.journal("defects/slow-recovery"), (FaultInject.KIND, FaultEffect.KIND)
+    lines = journals.journal("defects/slow-recovery")
+    unwritten = (FaultInject.KIND, FaultEffect.KIND)
     whole = gather(lines)
     cut = gather([replace(line, kind=Note.KIND, data={}) if line.kind in unwritten else line for line in lines])
     assert any(row.crashes for row in guest_stops(whole))

@@ -32,7 +32,8 @@ from tests.support.fuzzing import tries
 from tests.support.journal_builder import FAULT_AT, TEST, S, accepted_run, chained, changed, claim, ns
 
 SID = "vm:101"
-OLD, NEW = "old", "new"
+OLD = "old"
+NEW = "new"
 BOOTED = {OLD: -5000.0, NEW: 150.0}
 """When each life began, in seconds since the fault."""
 STEP = 10_000_000
@@ -458,7 +459,8 @@ def test_the_writes_of_a_bystander_must_not_stall(objective: int, claims: list[s
     found.scene = SceneLine.from_json(
         {"nodes": ["pve2"], "guests": {SID: {"was": "running@pve2"}}, "canaries": {SID: {"stall": objective}}}
     )
-    found.claims, found.tasks = [ClaimLine(measure, SID) for measure in claims], []
+    found.claims = [ClaimLine(measure, SID) for measure in claims]
+    found.tasks = []
     breaches = list(harm_to_bystanders(found))
     assert [(found.code, found.fields["seconds"]) for found in breaches] == [("bystander-stalled", 59)] * harmed
 

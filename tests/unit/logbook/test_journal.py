@@ -93,7 +93,8 @@ def test_the_file_is_private_and_never_written_over(tmp_path: Path) -> None:
 
 def test_a_line_may_carry_the_words_of_its_own_form(tmp_path: Path) -> None:
     """The sum has one place, whatever the data and the test's name look like."""
-    path, odd = tmp_path / "j", ',"sum":"x","test":null,"utc":'
+    path = tmp_path / "j"
+    odd = ',"sum":"x","test":null,"utc":'
     with Journal(path, LiveClock()) as journal:
         written_line = journal.write("note", {"text": odd, "sum": "a", "test": {"seq": 1, "test": [odd]}}, test=odd)
     assert read(path) == [written_line]

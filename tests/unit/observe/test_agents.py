@@ -61,7 +61,9 @@ def answers(agent: Agent) -> list[str]:
 
 
 def test_probes_that_begin_together_share_one_list_of_guests() -> None:
-    sids, lists, asked = [f"vm:{number}" for number in range(101, 106)], [], []
+    sids = [f"vm:{number}" for number in range(101, 106)]
+    lists = []
+    asked = []
 
     def listed() -> Any:
         lists.append(1)

@@ -98,7 +98,8 @@ def test_the_crms_journal_shows_a_request_that_left_no_task(messages: list[str],
 
 def test_a_remembered_stop_ends_with_the_next_start() -> None:
     """If our fault then stops the guest, healing starts it."""
-    there, watching = replace(FOUND, guests={**FOUND.guests, "vm:107": "stopped@n1"}), observer("qmshutdown 107")
+    there = replace(FOUND, guests={**FOUND.guests, "vm:107": "stopped@n1"})
+    watching = observer("qmshutdown 107")
     assert as_people_left_it(watching, FOUND, there).site == there
     for tasks in ([task("qmstart 107 n1 200")], []):
         state(watching.site.cluster, recent_tasks=tuple(tasks))
@@ -111,7 +112,8 @@ def test_a_remembered_stop_ends_with_the_next_start() -> None:
 )
 def test_a_guest_that_powered_itself_off_stays_off(tasks: list[str], stays: bool, monkeypatch) -> None:
     """Unless it obeyed its node's shutdown, or was started again since."""
-    there, watching = replace(FOUND, guests={**FOUND.guests, "vm:107": "stopped@n1"}), observer(*tasks, guests=())
+    there = replace(FOUND, guests={**FOUND.guests, "vm:107": "stopped@n1"})
+    watching = observer(*tasks, guests=())
     monkeypatch.setattr(traces, "power_offs", lambda *_: [("107", 110)])
     assert as_people_left_it(watching, FOUND, there).site == (there if stays else FOUND)
 
@@ -134,7 +136,8 @@ def test_a_guest_that_powered_itself_off_stays_off(tasks: list[str], stays: bool
 )
 def test_a_setting_stays_unless_a_fault_may_have_left_it(key, value, path, by, monkeypatch) -> None:
     """A request names who changed it."""
-    found, now = replace(FOUND, settings={key: "old"}, configured_at=1.0), {key: value}
+    found = replace(FOUND, settings={key: "old"}, configured_at=1.0)
+    now = {key: value}
     monkeypatch.setattr(attribution, "read_requests", lambda site, since: ([ChangeRequest("eve@pam", 2.0, path)], []))
     assert [cause.by for cause in set_by_people(observer(), found, now).values()] == ([by] if by else [])
     assert settings_as_left(observer(), found, now) == {key: value if by else "old"}

@@ -75,7 +75,8 @@ def test_what_other_people_ask_of_ha_may_be_on_its_way(
 @pytest.mark.parametrize(("waiting", "verdict"), [({"vm:102"}, "yes"), (set[str](), "no")])
 def test_a_stopped_guest_may_be_backed_up(waiting: set[str], verdict: str) -> None:
     """Its QEMU is started paused for that."""
-    guests, wanted = {"vm:101", "vm:102"}, {"vm:101": "started", "vm:102": "stopped"}
+    guests = {"vm:101", "vm:102"}
+    wanted = {"vm:101": "started", "vm:102": "stopped"}
     told = audit("runs_once", there=guests, run=guests, wanted=wanted, states={}, waiting=frozenset(waiting))
     assert told == verdict
 

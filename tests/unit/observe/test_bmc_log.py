@@ -16,7 +16,8 @@ Log = tuple[SelEntry, ...] | Unreachable
 
 def told(before: Log, after: Log, *, bmc: bool = True) -> list[str]:
     """Return what the journal says about a BMC that gives these two answers in turn."""
-    node, observer = fake_node(bmc=dict(sel=before) if bmc else None), fake_observer()
+    node = fake_node(bmc=dict(sel=before) if bmc else None)
+    observer = fake_observer()
     logs = BmcLogs(observer, [node])
     if node.bmc:
         state(node.bmc, sel=after)

@@ -52,7 +52,8 @@ def test_the_site_is_watched_while_node_after_node_times_out() -> None:
         clock.sleep(15)
         raise Unreachable("no answer")
 
-    observer, looks = fake_observer(clock=clock, cluster=dict(membership=Unreachable("no API"))), []
+    observer = fake_observer(clock=clock, cluster=dict(membership=Unreachable("no API")))
+    looks = []
 
     def witness(view):
         looks.append(clock.seconds)

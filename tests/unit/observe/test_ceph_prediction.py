@@ -62,7 +62,8 @@ def made(
     pgs: int = 60,
 ) -> CephMap:
     """Hosts with OSDs of 100 GiB, two of them in a room; placement groups on the OSDs in turn."""
-    count, used = hosts * per_host, 0.4
+    count = hosts * per_host
+    used = 0.4
     places = {
         osd: CrushPlace(
             {"root": "default", "room": f"r{osd // per_host // 2}", "host": f"h{osd // per_host}"}, "ssd", 0.1
@@ -190,7 +191,8 @@ def test_unreadable() -> None:
 
 def test_bytes_and_fill() -> None:
     """What an OSD held is rebuilt; where there are as many hosts as copies, its host's others take all of it."""
-    tight, wide = made(3, 2), made(6, 2)
+    tight = made(3, 2)
+    wide = made(6, 2)
     one = without(tight, [0])
     assert one.rebuild_bytes == pytest.approx(40 * GIB, rel=0.01)
     assert one.receivers == 1
@@ -296,7 +298,8 @@ def test_maps_that_do_not_fit_together_are_told() -> None:
     [("peering", 4, 4, True), ("stale+active+clean", 600, 45, None), ("active+recovering", 600, 0, None)],
 )
 def test_the_interlock_waits_a_while_for_groups_that_our_own_fault_unsettles(monkeypatch, state, lasts, waited, serves):
-    ceph, clock = recorded("one down"), ManualClock(0)
+    ceph = recorded("one down")
+    clock = ManualClock(0)
     changing = replace(ceph, pgs=tuple(replace(pg, state=state) for pg in ceph.pgs))
     monkeypatch.setattr(data, "read", lambda *_: changing if clock.seconds < lasts else ceph)
     observer = fake_observer(clock=clock)

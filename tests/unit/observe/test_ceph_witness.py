@@ -26,7 +26,8 @@ def wait_for_something_else(observer, seconds):
 @pytest.mark.parametrize("wait", [Observer.pause, wait_for_something_else])
 def test_a_change_during_a_wait_is_timed_closely(wait):
     """A peering may take 30 s, so bounds of ten seconds or more at each end would leave a healthy Ceph unjudged."""
-    played, lines = Played(ceph={}), []
+    played = Played(ceph={})
+    lines = []
     observer = Observer(played.site, lambda kind, data: lines.append(data))
     witness = CephWitness(observer)
     observer.add_listener(witness)
@@ -43,7 +44,9 @@ def test_a_change_during_a_wait_is_timed_closely(wait):
 
 def test_an_answer_dates_from_the_question_to_the_node_that_gave_it(monkeypatch):
     """While the mons elect a leader, the first node's question times out. That time doesn't widen the bounds."""
-    played, lines, status = Played(ceph={}), [], ceph.status
+    played = Played(ceph={})
+    lines = []
+    status = ceph.status
 
     def hangs_on_the_first_node(node, deadline):
         if node.name == played.site.nodes.names[0]:
@@ -71,7 +74,8 @@ def test_an_answer_dates_from_the_question_to_the_node_that_gave_it(monkeypatch)
     ],
 )
 def test_inactive_groups_are_named_once_an_osd_returns(monkeypatch, osds_up, listed, noted):
-    played, lines = Played(ceph={}), []
+    played = Played(ceph={})
+    lines = []
     peering = replace(played.site.ceph.status(), pgs={"active": 1, "peering": 1}, expected=2)
     groups = tuple(Pg(f"1.{number}", state, (), ()) for number, state in enumerate(listed))
     monkeypatch.setattr(ceph, "pgs", lambda *_: groups)
@@ -86,7 +90,8 @@ def test_inactive_groups_are_named_once_an_osd_returns(monkeypatch, osds_up, lis
 
 def test_the_osd_map_is_read_only_when_its_epoch_has_changed():
     """The time of the change is still bounded by the last look before it."""
-    played, lines = Played(ceph={}), []
+    played = Played(ceph={})
+    lines = []
     observer = Observer(played.site, lambda kind, data: lines.append(data))
     observer.add_listener(CephWitness(observer))
     observer.look()

@@ -292,7 +292,8 @@ def test_what_others_did_is_reported_with_their_names(monkeypatch: pytest.Monkey
 
 
 EMPTY = Snapshot("c", True, {}, {}, {}, {}, configured_at=5.0)
-INTERFACES, WARNS = "/etc/network/interfaces", "unexplained-change"
+INTERFACES = "/etc/network/interfaces"
+WARNS = "unexplained-change"
 STARTED, STOPPED = (str([("state", state)]) for state in ("started", "stopped"))
 SITE = FOUND | {
     "node n1": {**FOUND["node n1"], INTERFACES: "a", "/etc/hosts": "a"},

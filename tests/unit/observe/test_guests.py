@@ -77,7 +77,8 @@ def test_what_is_waited_for_is_not_told_as_if_it_were_so() -> None:
 
 def test_the_site_is_looked_at_whatever_is_waited_for() -> None:
     """Witnesses are asked at each look, so a condition about something else must not stop the looks."""
-    here, looks = observer(), list[int]()
+    here = observer()
+    looks = list[int]()
     here.add_listener(lambda view: looks.append(here.site.clock.now().mono))
     with pytest.raises(NotMet):
         wait_until(Condition("x", lambda observer: no("not yet")), 60, here)

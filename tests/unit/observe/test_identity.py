@@ -156,7 +156,8 @@ def test_by_redfish_the_system_is_told() -> None:
 def test_a_serial_number_supports_what_else_is_told() -> None:
     """It is enough where nothing else can be compared, says no where it alone can be and differs, and never outweighs
     a MAC; what makers leave in place of one is none."""
-    own, other = {"serial": "CZ3 1234-x"}, {"serial": "CZ3 9999-X"}
+    own = {"serial": "CZ3 1234-x"}
+    other = {"serial": "CZ3 9999-X"}
     mac = {"mac": "02:00:00:00:00:01"}
     assert asked({"uuid": BLANK, **own}, uuid=GUID, serial="cz3 1234-X").verdict == "yes"
     assert asked(other, **own).verdict == "no"
@@ -203,7 +204,8 @@ def test_a_mac_of_its_own_outweighs_a_shared_guid() -> None:
 def test_one_bmc_by_two_names_is_refused() -> None:
     """Two names that lead to one address are one BMC, even where somebody confirmed both by hand."""
     one, other = (board({}, BmcIdentity(confirmed_by="J. Doe"), name) for name in ("pve1", "pve2"))
-    one.bmc_address, other.bmc_address = ("127.0.0.1", 6230), ("localhost", 6230)
+    one.bmc_address = ("127.0.0.1", 6230)
+    other.bmc_address = ("localhost", 6230)
     answer = of_first(one, other)
     assert answer.verdict == "no"
     assert "one and the same BMC" in answer.saw
@@ -215,7 +217,8 @@ def test_one_bmc_may_have_several_machines() -> None:
     """A chassis controller serves several systems, told apart by their ids; the same id twice is one machine."""
     one, other = (board({}, BmcIdentity(confirmed_by="J. Doe"), name) for name in ("pve1", "pve2"))
     one.bmc_address = other.bmc_address = ("127.0.0.1", 443)
-    one.bmc_system, other.bmc_system = "1", "2"
+    one.bmc_system = "1"
+    other.bmc_system = "2"
     assert of_first(one, other).verdict == "yes"
     other.bmc_system = "1"
     assert of_first(one, other).verdict == "no"

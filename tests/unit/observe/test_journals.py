@@ -42,7 +42,8 @@ class Journald:
 
     def run(self, command: str) -> CommandResult:
         asked = LiveClock().now()
-        out, status = "", 0
+        out = ""
+        status = 0
         if command.startswith("date"):
             out = f"{self.now:.9f}"
         elif command.startswith("ls /run/log/journal"):

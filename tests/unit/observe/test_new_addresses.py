@@ -16,7 +16,9 @@ from pytest_pveha.observe.watchers.new_addresses import NewAddresses
 from tests.support.fake_site import ManualClock, fake, fake_observer, state
 
 MAC = "bc:24:11:00:00:65"
-OLD, NEW, TAKEN = "192.0.2.7", "192.0.2.8", "192.0.2.9"
+OLD = "192.0.2.7"
+NEW = "192.0.2.8"
+TAKEN = "192.0.2.9"
 
 
 def having(**addresses: str) -> Cards:
@@ -81,8 +83,12 @@ class Played:
         moved: dict[str, str] = {}
         self.guest = Guest("vm:101", "gold", None, (TcpProbe(OLD, 80, moved),), moved=moved)
         other = Guest("vm:102", "gold", None, (), hosts=(Host(TAKEN),))
-        self.clock, self.silent, self.address, self.configured = ManualClock(0, late_tasks=True), True, OLD, {MAC}
-        self.place, self.living = ("n1", 0), {"n1", "n2"}
+        self.clock = ManualClock(0, late_tasks=True)
+        self.silent = True
+        self.address = OLD
+        self.configured = {MAC}
+        self.place = ("n1", 0)
+        self.living = {"n1", "n2"}
         self.asked: list[int] = []
         self.probed: list[Guest] = []
         cluster = dict(cards=self._cards, guest_addresses=lambda: frozenset(self.configured))
@@ -121,7 +127,8 @@ def test_a_new_address_explains_the_silence_since_the_last_question() -> None:
 def test_no_probe_leaves_a_static_address_or_goes_to_another_guest(address: str, configured: set[str]) -> None:
     """The guest stays silent."""
     site = Played()
-    site.address, site.configured = address, configured
+    site.address = address
+    site.configured = configured
     site.wait(60)
     assert (site.lines, site.guest.probes[0].target) == ([], OLD)
 
@@ -131,11 +138,13 @@ def test_a_guest_that_answers_or_is_down_with_its_node_is_not_asked() -> None:
     site = Played()
     site.silent = False
     site.wait(60)
-    site.silent, site.living = True, {"n2"}
+    site.silent = True
+    site.living = {"n2"}
     site.wait(30)
     site.place = "", 0
     site.wait(110)
-    site.place, site.address = ("n2", 200 * SECOND), NEW
+    site.place = ("n2", 200 * SECOND)
+    site.address = NEW
     site.wait(58)
     assert site.asked == []
     site.wait(2)

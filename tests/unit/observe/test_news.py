@@ -276,7 +276,8 @@ def test_a_scenario_declares_a_fence_of_its_victim_alone() -> None:
 def test_a_guest_that_waits_for_a_fence_follows_from_the_node() -> None:
     """Its line names no node: it is as good as what some journal says of nodes, and bad where none says anything."""
     declared = made_by("power-cut", ["n1"], majority=True)
-    waiting, others = fenced(), fenced("n1")
+    waiting = fenced()
+    others = fenced("n1")
     assert len(unexpected("n2", waiting, declared)) == 1
     assert unexpected("n2", waiting, declared, {"fenced": frozenset({"n1"})}) == []
     assert scanned([], waiting, others, declared=declared).verdict == "yes"
@@ -353,7 +354,8 @@ def test_a_fault_explains_a_number_of_lines(text: str) -> None:
 )
 def test_a_fault_explains_only_the_links_that_it_takes(link: int | None, node: str, text: str, explained: bool) -> None:
     """Those are the links of its victim, and only that one if it cuts a single link. A switch explains every link."""
-    ids, lines = {"n1": 1, "n2": 2, "n3": 3}, [line("corosync", f"  [KNET  ] link: {text} is down")]
+    ids = {"n1": 1, "n2": 2, "n3": 3}
+    lines = [line("corosync", f"  [KNET  ] link: {text} is down")]
     declared = replace(MAKES["link-loss"], link=link).made_on(["n1"], majority=True, ids=ids)
     assert (unexpected(node, lines, declared) == []) is explained
     assert unexpected(node, lines, MAKES["switch-pulled"].made_on(["n1"], majority=True, ids=ids)) == []

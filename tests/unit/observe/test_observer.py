@@ -32,7 +32,8 @@ def test_a_guest_that_was_started_again_between_two_looks_has_a_start() -> None:
     """Its process was there both times, and the second one is younger; one that only grew older has one start."""
     looks = [(1000, 900), (1002, 902), (1062, 961), (1064, 1), (1066, 3), (1068, 5)]
     told = [Processes({"vm:101": age}, "a boot", Instant(at * SECOND, 0), Instant(at * SECOND, 0)) for at, age in looks]
-    node, observer = fake_node("pve1", processes=lambda: told.pop(0)), fake_observer()
+    node = fake_node("pve1", processes=lambda: told.pop(0))
+    observer = fake_observer()
     for _ in looks:
         observer.processes(node)
 
@@ -43,7 +44,8 @@ def test_a_guest_that_was_started_again_between_two_looks_has_a_start() -> None:
 
 def process_lines(*tables: dict[str, int] | None) -> list[tuple[str | None, str, int, int]]:
     """Show these tables ten seconds apart, and return the guest's lines. At None, a new test begins."""
-    observer, node = fake_observer(), fake_node("pve1")
+    observer = fake_observer()
+    node = fake_node("pve1")
     for number, ages in enumerate(tables):
         moment = Instant(number * 10 * SECOND, 0)
         if ages is None:

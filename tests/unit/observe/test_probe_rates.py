@@ -73,7 +73,8 @@ def test_the_sampler_keeps_the_rates_evenly_and_no_change_leaves_a_gap(monkeypat
 @pytest.mark.slow
 def test_the_sampler_of_a_real_site_gets_the_rates() -> None:
     lines: list[tuple[str, dict[str, Any]]] = []
-    asking, clock = SamplerProcess(lambda *line: lines.append(line)), LiveClock()
+    asking = SamplerProcess(lambda *line: lines.append(line))
+    clock = LiveClock()
     with socket.create_server(("127.0.0.1", 0)) as guest:
         try:
             asking.ration({"vm:1": 10, "vm:2": 1})

@@ -70,7 +70,9 @@ def test_a_start_is_progress_for_as_long_as_proxmox_waits_for_it(gib, last):
 
 
 def test_ceph_advances_only_with_a_new_low_of_missing_or_misplaced_copies(monkeypatch):
-    recovery, seen, new = progress.Recovery(), set(), []
+    recovery = progress.Recovery()
+    seen = set()
+    new = []
     for degraded, misplaced in [(90, 0), (95, 0), (92, 0), (50, 70), (0, 80), (0, 85), (0, 40)]:
         status = CephStatus("", (), (), 3, 6, 6, 6, {"active": 1}, degraded=degraded, misplaced=misplaced)
         monkeypatch.setattr(ceph_map, "status", lambda _, status=status: status)
@@ -84,7 +86,9 @@ def test_a_replication_job_advances_only_in_its_first_runs():
     job = SimpleNamespace(id="101-0", running=True)
     replication = SimpleNamespace(on=lambda node: {job.id: job}, log=lambda *_: [ZFS.format(1, sent)])
     observer = SimpleNamespace(site=SimpleNamespace(nodes=SimpleNamespace(names=["pve1"]), replication=replication))
-    replications, seen, new = progress.Replications(), set(), []
+    replications = progress.Replications()
+    seen = set()
+    new = []
     for job.last_try, sent in [(1, 1), (1, 1), (1, 2), (2, 1), (3, 5)]:  # noqa: B007
         found = set(replications(observer))
         new.append(bool(found - seen))

@@ -12,7 +12,8 @@ from pytest_pveha.observe.site_facts import reachable
 from pytest_pveha.observe.site_facts.reachable import Place, responding, try_api_ports
 from tests.support.fake_site import fake_node, fake_observer
 
-API, SSH = ("192.0.2.1", 8006), ("192.0.2.1", 22)
+API = ("192.0.2.1", 8006)
+SSH = ("192.0.2.1", 22)
 CLOCK = fake_observer().site.clock
 
 

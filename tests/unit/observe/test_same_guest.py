@@ -28,11 +28,15 @@ SHOP = "<html><head><title>Shop</title></head><body><h1>Shoes</h1><p>{}</p></bod
 class Shown:
     """A page whose server gives these answers, the last one again and again."""
 
-    url, expect, contains, timeout = URL, 200, "", None
+    url = URL
+    expect = 200
+    contains = ""
+    timeout = None
     __str__ = Page.__str__
 
     def __init__(self, *answers: str | Exception, certificate: bytes = b"") -> None:
-        self._answers, self._certificate = list(answers), certificate
+        self._answers = list(answers)
+        self._certificate = certificate
 
     def get(self, *_: Any) -> WebPage:
         """The next answer."""
@@ -56,7 +60,8 @@ def found(one: Guest, before: Marks) -> list[str]:
     return [finding.code for finding in compare(observer(one), one, "n1", before)]
 
 
-OTHER, CERTIFICATE = ["guest-shows-other-page"], ["guest-has-other-certificate"]
+OTHER = ["guest-shows-other-page"]
+CERTIFICATE = ["guest-has-other-certificate"]
 
 
 def test_bare_tags_are_no_mark() -> None:
@@ -101,7 +106,8 @@ def listing(*numbers: int) -> Guest:
 
 def test_a_frame_without_its_content_is_another_page() -> None:
     """The shop came back with an empty database."""
-    full, empty = listing(*range(6)), listing()
+    full = listing(*range(6))
+    empty = listing()
     (other,) = compare(observer(empty), empty, "n1", read_marks(observer(full), [full])["vm:101"])
     assert ([other.code], other.level, other.fields["page"]) == (OTHER, "warning", URL)
 
@@ -120,7 +126,8 @@ def certificate(
     *names: str, subject: str = "shop", organisation: str = "Let's Encrypt", issuer: str = "R10", days_old: int = 0
 ) -> bytes:
     """A certificate for these names, in DER. Each has a key of its own."""
-    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC) - timedelta(days=days_old)
+    key = ec.generate_private_key(ec.SECP256R1())
+    now = datetime.now(UTC) - timedelta(days=days_old)
     by = [x509.NameAttribute(NameOID.COMMON_NAME, issuer)]
     by += [x509.NameAttribute(NameOID.ORGANIZATION_NAME, organisation)] * bool(organisation)
     builder = (
@@ -178,6 +185,7 @@ def test_a_page_that_had_no_certificate_needs_none() -> None:
 def test_a_reason_leaves_out_the_query_of_a_page(monkeypatch: pytest.MonkeyPatch) -> None:
     """It may hold a token, and auditors read the reason."""
     monkeypatch.setattr(Shown, "url", f"{URL}?token=hunter2")
-    before, now = marks(), guest("<h1>Hats</h1>")
+    before = marks()
+    now = guest("<h1>Hats</h1>")
     (other,) = compare(observer(now), now, "pve1", before)
     assert (URL in other.text, "hunter2" in str(other.to_json())) == (True, False)

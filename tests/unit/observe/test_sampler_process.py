@@ -42,7 +42,8 @@ class Heard:
 @pytest.mark.slow
 def test_an_outage_is_heard_with_its_moments() -> None:
     """Good before and bad after a port stops listening, in runs whose moments lie on this host's clock."""
-    clock, heard = LiveClock(), Heard()
+    clock = LiveClock()
+    heard = Heard()
     asking = SamplerProcess(heard)
     begin = clock.now().mono
     port = closed_port()
@@ -118,7 +119,8 @@ def test_a_sampler_that_dies_is_missed() -> None:
 @pytest.mark.slow
 def test_what_a_dead_sampler_heard_last_is_not_so_now() -> None:
     """A guest that answered until then may be gone since: nobody asks it any more."""
-    clock, heard = LiveClock(), Heard()
+    clock = LiveClock()
+    heard = Heard()
     asking = SamplerProcess(heard)
     with socket.create_server(("127.0.0.1", 0)) as server:
         asking.watch([PortTarget("tcp:vm:101", "vm:101", "127.0.0.1", server.getsockname()[1])])
@@ -251,7 +253,8 @@ class Slow(LiveClock):
 
 def sampled(takes: int, away: tuple[int, int] = (0, 0), seconds: float = 4) -> tuple[list[dict[str, Any]], Slow]:
     """What is heard at the fast pace of a guest that takes so long, and is away between those moments (ms)."""
-    clock, heard = Slow(takes * MS, (away[0] * MS, away[1] * MS), round(seconds * SECOND)), Heard()
+    clock = Slow(takes * MS, (away[0] * MS, away[1] * MS), round(seconds * SECOND))
+    heard = Heard()
     asking = Sampler(clock, heard)
     with socket.create_server(("127.0.0.1", 0), backlog=128) as server:
         asking._probes = [PortTarget("tcp:vm:101", "vm:101", "127.0.0.1", server.getsockname()[1])]
@@ -297,7 +300,8 @@ def test_many_silent_guests_are_asked_less_often() -> None:
 
 def test_who_has_just_fallen_silent_is_not_said_to_answer() -> None:
     """Long before its questions are given up; and once it answers again, it does since then."""
-    clock, told = Slow(MS, (1050 * MS, 2450 * MS), 4 * SECOND), list[tuple[int, str, int]]()
+    clock = Slow(MS, (1050 * MS, 2450 * MS), 4 * SECOND)
+    told = list[tuple[int, str, int]]()
     asking = Sampler(clock, Heard(), lambda probe, answer, first: told.append((clock.at // MS, answer, first // MS)))
     with socket.create_server(("127.0.0.1", 0), backlog=128) as server:
         asking._probes = [PortTarget("tcp:vm:101", "vm:101", "127.0.0.1", server.getsockname()[1])]
@@ -310,7 +314,8 @@ def test_who_has_just_fallen_silent_is_not_said_to_answer() -> None:
 def test_a_faster_pace_and_the_end_do_not_wait_for_the_slow_second(monkeypatch: pytest.MonkeyPatch) -> None:
     """The sampler is woken. With a slow pace of an hour, this test would otherwise hang."""
     monkeypatch.setattr("pytest_pveha.observe.watchers.sampler.SLOW", 3600 * SECOND)
-    clock, heard = LiveClock(), Heard()
+    clock = LiveClock()
+    heard = Heard()
     asking = Sampler(clock, heard)
     with socket.create_server(("127.0.0.1", 0)) as server:
         server.settimeout(30)

@@ -82,7 +82,8 @@ def test_storages_that_came_are_no_difference_and_those_unseen_are() -> None:
 
 def test_one_late_answer_costs_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     """The site is asked again while it may be about to answer, and then what it said last is told."""
-    clock, answers = ManualClock(), iter([Unreachable("n1 is late"), FOUND])
+    clock = ManualClock()
+    answers = iter([Unreachable("n1 is late"), FOUND])
 
     def take(observer: Observer) -> Snapshot:
         clock.sleep(10)
@@ -239,7 +240,8 @@ def test_what_nobody_asked_for_is_damage(now: dict[str, Any], requested: tuple[s
 
 def test_only_the_osds_that_differ_are_named() -> None:
     """A site may have hundreds."""
-    found, now = {"Ceph OSDs": "0 up 1; 1 up 1; 2 up 1; 3 up 1"}, {"Ceph OSDs": "0 up 1; 1 down 0; 2 up 0.5"}
+    found = {"Ceph OSDs": "0 up 1; 1 up 1; 2 up 1; 3 up 1"}
+    now = {"Ceph OSDs": "0 up 1; 1 down 0; 2 up 0.5"}
     assert changed(found, now) == [
         "Ceph OSDs: osd.1: up → down and out, osd.2: up → up with reweight 0.5, osd.3: up → absent"
     ]

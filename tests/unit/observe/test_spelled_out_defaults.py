@@ -28,7 +28,8 @@ APART = "resources=vm:101,vm:102 type=resource-affinity"
     ],
 )
 def test_only_another_value_is_a_change(name: str, old: str, new: str, is_change: bool) -> None:
-    found, now = {name: old}, {name: new}
+    found = {name: old}
+    now = {name: new}
     assert bool([*settings.changes(found, now), *settings.by_others(found, now)]) == is_change
     assert bool(differences(SiteState(settings=found), SiteState(settings=now))) == is_change
     assert bool(settings.placed_otherwise(found, now, now)) == (is_change and name.startswith("HA rule"))

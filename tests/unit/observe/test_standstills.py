@@ -44,7 +44,8 @@ def test_the_nodes_must_agree(after: list[Reading], lost: float | None) -> None:
 
 
 def test_a_suspend_needs_no_node_and_spoils_only_the_open_test(monkeypatch: pytest.MonkeyPatch) -> None:
-    suspended, written = [7.0], []
+    suspended = [7.0]
+    written = []
     monkeypatch.setattr(standstills, "suspended_seconds", lambda: suspended[0])
     monkeypatch.setattr(LiveClock, "began", 0)
     watcher = Standstills(SimpleNamespace(clock=LiveClock()), lambda kind, data: written.append(data))

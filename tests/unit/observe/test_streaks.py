@@ -100,9 +100,11 @@ def test_after_the_end_it_begins_anew() -> None:
 def test_what_is_on_record_is_what_was_heard(answers: list[tuple[str, int, int]]) -> None:
     """Every answer is in one run, in order, none counts twice, no gap is wider than is told; and the judge takes it."""
     streaks, lines = recorded()
-    now, asked = 0, list[tuple[str, int, int]]()
+    now = 0
+    asked = list[tuple[str, int, int]]()
     for answer, pause, took in answers:
-        begin, now = now + pause * SECOND, now + (pause + took) * SECOND
+        begin = now + pause * SECOND
+        now = now + (pause + took) * SECOND
         streaks.add("ceph", answer, begin, now)
         asked.append((answer, begin, now))
     streaks.stop()
@@ -111,7 +113,8 @@ def test_what_is_on_record_is_what_was_heard(answers: list[tuple[str, int, int]]
     assert sum(run.count for run in runs) == len(asked)
     left = list(asked)
     for run in runs:
-        mine, left = left[: run.count], left[run.count :]
+        mine = left[: run.count]
+        left = left[run.count :]
         assert {answer for answer, _, _ in mine} == {run.answer}
         assert (run.first, run.first_end) == mine[0][1:]
         assert (run.last, run.last_end) == mine[-1][1:]

@@ -54,7 +54,8 @@ def test_the_counts_of_such_a_guest_are_incomplete():
 
 def test_so_are_those_of_a_guest_that_ends_in_a_test_at_whose_beginning_it_was_off():
     facts = gather(journals.journal("defects/slow-recovery"))
-    before, first = complete(facts), next(iter(broken_tests(facts).values()))
+    before = complete(facts)
+    first = next(iter(broken_tests(facts).values()))
     ended = {sid for sid in before if ends(first, sid)}
     opened_first = replace(first, id="off", event=None, scene=replace(first.scene, guests={}))
     facts.tests = {"off": opened_first, **facts.tests}  # a test is opened before the evacuation that it needs

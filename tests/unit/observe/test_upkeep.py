@@ -19,7 +19,8 @@ BEFORE = Snapshot("c", True, {"n1": "online"}, {"vm:101": "stopped@n1"}, {}, {})
 
 def answer(condition: Condition, other: str, *, node: str = "online", disarmed: bool = False) -> str:
     """The verdict where the inventory's only guest rests, and another HA resource is in that state."""
-    states, lrms = {"vm:101": "stopped", "vm:901": other}, {"n1": Lrm("active", "active", LATER)}
+    states = {"vm:101": "stopped", "vm:901": other}
+    lrms = {"n1": Lrm("active", "active", LATER)}
     status = manager(states, timestamp=LATER, nodes={"n1": node}, lrms=lrms, disarmed=disarmed)
     cluster = dict(manager=status, wanted={"vm:101": "stopped", "vm:902": "ignored"})
     return condition.ask(fake_observer(cluster=cluster)).verdict

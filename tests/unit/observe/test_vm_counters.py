@@ -9,12 +9,14 @@ from tests.support.fake_site import ManualClock, fake_observer
 
 def after_ten_minutes(before, now):
     """Return the counters of a VM with these counts, their observer, and the node's VMs."""
-    clock, vms = ManualClock(0, late_tasks=True), {"vm:101": before}
+    clock = ManualClock(0, late_tasks=True)
+    vms = {"vm:101": before}
     observer = fake_observer(
         clock=clock, nodes=["pve1"], cluster=dict(vm_counts=vms), seen={"membership/pve1": "online"}
     )
     counters = VmCounters(observer, ["vm:101"])
-    clock.seconds, vms["vm:101"] = 600, now
+    clock.seconds = 600
+    vms["vm:101"] = now
     return counters, observer, vms
 
 

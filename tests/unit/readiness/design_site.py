@@ -57,7 +57,8 @@ class DesignSite:
 
     def guest(self, sid: str, node: str, gib: int = 4, *, ha: str = "started", **config: str) -> dict[str, Any]:
         """Add a running guest with these settings, and return its row of /cluster/resources."""
-        kind, number = "qemu" if sid.startswith("vm") else "lxc", sid[3:]
+        kind = "qemu" if sid.startswith("vm") else "lxc"
+        number = sid[3:]
         row = {"type": kind, "vmid": number, "node": node, "status": "running", "maxmem": gib * GIB, "mem": 0}
         self.replies["/cluster/resources"].append(row)
         self.replies[f"/nodes/{node}/{kind}/{number}/config"] = config

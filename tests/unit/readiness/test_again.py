@@ -61,7 +61,8 @@ def test_nodes_are_asked_after_their_boot_and_the_others_at_the_end(site):
     """Checks that failed before the first fault, or that no fault affects, aren't asked."""
     assert site.checks.after_test().verdict == "yes"
     assert site.asked == ["cluster"]
-    site.boots["boot_id/n1"], site.wrong["n2"] = "b", "n2 is wrong"
+    site.boots["boot_id/n1"] = "b"
+    site.wrong["n2"] = "n2 is wrong"
     assert site.checks.after_test().verdict == "yes"
     assert list(map(codes, site.checks.at_the_end(patient=True))) == [[("each", "fail")]] * 2
     assert site.asked == ["cluster", "cluster", "n1", "n2"]
@@ -123,7 +124,9 @@ def test_an_earlier_warning_hides_no_failure_at_the_end(site):
 
 
 def test_checks_share_their_answers_until_one_of_them_waits(monkeypatch):
-    sent, seen, bad = count(1), [], set()
+    sent = count(1)
+    seen = []
+    bad = set()
 
     def ask(observer):
         seen.append(once_per_pass("question", lambda: next(sent)))

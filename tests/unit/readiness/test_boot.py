@@ -22,7 +22,8 @@ MOUNTS = "/dev/mapper/pve-root / ext4 rw,relatime 0 0\n/dev/sda2 /boot/efi vfat 
 
 def asked(fstab: str, *, waits: int = 2, crypttab: str = "") -> tuple[Finding, ...]:
     """The findings of a node with that /etc/fstab, on which cmp ends with that status."""
-    good, bad = "pveha  answered\n", "pveha  failed\n"
+    good = "pveha  answered\n"
+    bad = "pveha  failed\n"
     said = f"{bad if waits == 2 else good}{bad if waits else good}{fstab}{good}{MOUNTS}{good}{crypttab}{good}{bad}"
     answer = comes_back.ask(fake_observer(nodes=[fake_node(ssh=printed(said))]))
     assert answer.verdict == ("no" if answer.findings else "yes")

@@ -176,7 +176,9 @@ def by(kind: str) -> Change:
 
 def a_fourth_host(told: Told) -> None:
     """There is another host with two OSDs, on which nothing lies yet."""
-    tree, dump, room = told["osd tree"]["nodes"], told["osd dump"]["osds"], told["osd df"]["nodes"]
+    tree = told["osd tree"]["nodes"]
+    dump = told["osd dump"]["osds"]
+    room = told["osd df"]["nodes"]
     tree[0]["children"].append(-9)
     tree.append({"id": -9, "name": "ceph4", "type": "host", "children": [6, 7]})
     for osd in (6, 7):
@@ -490,7 +492,8 @@ def test_the_right_rule_is_not_blamed_for_osds_that_are_down() -> None:
     assert answer(check, short, lambda told: told["osd dump"]["osds"][-1].update(up=0))[0] == "cant_tell"
 
 
-PUBLIC, CLUSTER = "10.77.5.0/24", "10.77.6.0/24"
+PUBLIC = "10.77.5.0/24"
+CLUSTER = "10.77.6.0/24"
 APART = {
     "ceph_public": {"cidr": PUBLIC, "switch": ["sw1"]},
     "ceph_cluster": {"cidr": CLUSTER, "switch": ["sw2"]},

@@ -17,9 +17,11 @@ from tests.support.fake_site import fake_observer
 def found(needs: int, *members: str) -> list[tuple[str, str]]:
     """The findings' subjects and verdicts. Each member is its node, then maybe a blank and what is wrong with it."""
     row = fake_observer().site.cluster.guests()["vm:101"]
-    rows, guests = {}, []
+    rows = {}
+    guests = []
     for number, member in enumerate(members, 111):
-        sid, (node, _, trouble) = f"vm:{number}", member.partition(" ")
+        sid = f"vm:{number}"
+        (node, _, trouble) = member.partition(" ")
         if trouble != "hidden":
             rows[sid] = replace(row, node=node, status="stopped" if trouble == "stopped" else "running")
         guests.append(Guest(sid, "gold", None, (), clients=(Client(("false",), Path()),) * (trouble == "silent")))

@@ -9,8 +9,10 @@ import pytest
 from pytest_pveha.readiness.host_settings import pages_and_mtu, pending_changes
 from tests.unit.readiness.design_site import DesignSite
 
-MISSING, UNRESERVED = ("huge-pages-missing", "fail", "vm:101"), ("huge-pages-unreserved", "warning", "vm:101")
-TOO_SMALL, DIFFERS = ("bridge-mtu-too-small", "fail", "vm:101"), ("bridge-mtu-differs", "warning", "vmbr0")
+MISSING = ("huge-pages-missing", "fail", "vm:101")
+UNRESERVED = ("huge-pages-unreserved", "warning", "vm:101")
+TOO_SMALL = ("bridge-mtu-too-small", "fail", "vm:101")
+DIFFERS = ("bridge-mtu-differs", "warning", "vmbr0")
 MAC = "BC:24:11:00:00:01"
 
 

@@ -122,7 +122,8 @@ def test_a_copy_may_be_slow_and_have_other_random_ports() -> None:
 
 
 def test_units_and_ports_that_differ_only_warn() -> None:
-    old, new = "fwupd.service loaded failed failed Firmware\n", "● srv-a\\x2db.mount loaded failed failed /srv/a-b\n"
+    old = "fwupd.service loaded failed failed Firmware\n"
+    new = "● srv-a\\x2db.mount loaded failed failed /srv/a-b\n"
     degraded: Programs = {**LINUX, "systemctl is": (1, "degraded\n"), "systemctl list": (0, old)}
     (answer,) = answers(degraded, {**degraded, "systemctl list": (0, old + new), "grep": (0, HEADER + SSH)})
     assert levels(answer) == [("copy-units-failed", "warning"), ("copy-ports-closed", "warning")]
@@ -201,7 +202,8 @@ def test_ports_are_read_from_this_kernel() -> None:
     with socket.socket() as server, socket.socket(type=socket.SOCK_DGRAM) as datagrams:
         server.bind(("127.0.0.1", 0))
         datagrams.bind(("127.0.0.1", 0))
-        tcp, udp = Socket(TCP, *server.getsockname()), Socket(UDP, *datagrams.getsockname())
+        tcp = Socket(TCP, *server.getsockname())
+        udp = Socket(UDP, *datagrams.getsockname())
         assert tcp not in linux_sockets(here, SOON, with_owners=False).sockets
         server.listen()
         listening = linux_sockets(here, SOON, with_owners=False)

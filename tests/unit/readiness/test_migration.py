@@ -26,7 +26,10 @@ class Peer:
         self.node = fake_node(
             name, ssh=self._run, command=self._command, run_each=lambda lines: [*map(self._run, lines)]
         )
-        self._at, self._fails, self._file, self._status = at, fails, file, status
+        self._at = at
+        self._fails = fails
+        self._file = file
+        self._status = status
 
     def _command(self, *words: str) -> str:
         assert words[-5:] == ("pvecm", "mtunnel", "--migration_network", "10.1.2.0/24", "--get_migration_ip")
@@ -54,7 +57,8 @@ def asked(*peers: Peer, known_to_all: bool = True, guest: str = "vm:101", **opti
 @pytest.mark.parametrize("file", [True, False])
 def test_a_node_logs_in_as_a_migration_does(file: bool) -> None:
     """At the address in the migration network where there is one, by the keys that PVE would go by, and asks nobody."""
-    one, other = Peer("n1", "ip: '10.1.2.1'\n", file=file), Peer("n2", "ip: '10.1.2.2'\n", file=file)
+    one = Peer("n1", "ip: '10.1.2.1'\n", file=file)
+    other = Peer("n2", "ip: '10.1.2.2'\n", file=file)
     assert asked(one, other, migration=OVER)[0] == "yes"
     (login,) = (line for line in one.typed if " ssh " in line)
     assert login.startswith("head -c 65536 /dev/zero | timeout 8 ssh ")
@@ -65,7 +69,8 @@ def test_a_node_logs_in_as_a_migration_does(file: bool) -> None:
 
 def test_without_a_migration_network_no_node_is_asked_for_its_address() -> None:
     """`pvecm` could not answer: guests move between the nodes' own addresses."""
-    one, other = Peer("n1"), Peer("n2")
+    one = Peer("n1")
+    other = Peer("n2")
     assert asked(one, other)[0] == "yes"
     assert asked(one, other, migration={"type": "insecure"})[0] == "yes"
     assert next(line for line in other.typed if " ssh " in line).endswith("root@192.0.2.1 wc -c")
@@ -120,7 +125,8 @@ def test_a_node_that_greets_takes_no_vm_in(monkeypatch: pytest.MonkeyPatch, gree
     ],
 )
 def test_the_target_must_forward_a_socket_for_the_source(setting: bytes, verdict: str) -> None:
-    source, target = Peer("n1"), Peer("n2")
+    source = Peer("n1")
+    target = Peer("n2")
     target.sshd = setting
     assert asked(source, target)[0] == verdict
     assert "/usr/sbin/sshd -T -C user=root,host=192.0.2.1,addr=192.0.2.1,laddr=192.0.2.2,lport=22" in target.typed

@@ -9,7 +9,8 @@ from pytest_pveha.readiness import alike
 from tests.support.fake_site import fake_observer
 
 COMMON = "fpu sse sse2 pni ssse3 sse4_1 sse4_2 popcnt cx16 aes avx avx2 bmi1 bmi2 f16c fma abm movbe xsave"
-INTEL, AMD = "vmx hle rtm mpx pcid invpcid", "svm sse4a misalignsse sha_ni"
+INTEL = "vmx hle rtm mpx pcid invpcid"
+AMD = "svm sse4a misalignsse sha_ni"
 
 
 @pytest.mark.parametrize(

@@ -67,7 +67,8 @@ def test_a_request_to_stop_ends_the_wait() -> None:
 
 def test_one_lost_call_hides_no_backup() -> None:
     observer = nightly(600)
-    jobs, errors = observer.site.cluster.backup_jobs, [Unreachable("no answer")]
+    jobs = observer.site.cluster.backup_jobs
+    errors = [Unreachable("no answer")]
 
     def after_an_error() -> tuple[BackupJob, ...]:
         if errors:

@@ -17,8 +17,11 @@ class Night:
     """A hold whose lease notes when it is read and written."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.clock, self.in_force, self.taken_away = ManualClock(), False, False
-        self.began, self.written = self.clock.now().mono, []
+        self.clock = ManualClock()
+        self.in_force = False
+        self.taken_away = False
+        self.began = self.clock.now().mono
+        self.written = []
         monkeypatch.setattr(cluster_hold, "ClusterLease", lambda *_: SimpleNamespace(take=list, renew=self._renew))
         monkeypatch.setattr(cluster_hold, "remembered", lambda site: ())
         cluster = SimpleNamespace(shunned=frozenset())

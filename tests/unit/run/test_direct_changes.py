@@ -98,7 +98,8 @@ def test_drivers_have_no_other_methods_than_those_known_to_read() -> None:
 
 def test_a_node_without_a_bmc_is_not_shut_down() -> None:
     """Nothing could switch it on again. A reboot needs no undo."""
-    undo, observer = CHANGING[Cluster]["go_down"].undo, fake_observer(nodes=["n1"])
+    undo = CHANGING[Cluster]["go_down"].undo
+    observer = fake_observer(nodes=["n1"])
     assert undo(observer, "n1", {"command": "reboot"}) is None
     with pytest.raises(UnsafeTarget):
         undo(observer, "n1", {"command": "shutdown"})

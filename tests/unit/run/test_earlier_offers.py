@@ -16,7 +16,8 @@ from pytest_pveha.observe.offers import Offer
 from pytest_pveha.run import earlier_offers
 from tests.support.fake_site import ManualClock, fake_observer
 
-SID, OPENING = "ct:110", RunOpen(run="r", cluster="office")
+SID = "ct:110"
+OPENING = RunOpen(run="r", cluster="office")
 OPEN = OfferLine(SID, 1.0, Offer(frozenset({22, 5432})).to_json())
 WHOLE = replace(OPEN, settled=True)
 LOST = replace(WHOLE, warned=True, lost=Services([22], compared=True, closed=[5432]))
@@ -26,7 +27,9 @@ WITH_ITS_LOSS = replace(OPEN, lost=LOST.lost)
 
 class Reports:
     def __init__(self, folder: Path) -> None:
-        self.folder, self.runs, self.sealed = folder, list[Path](), list[object]()
+        self.folder = folder
+        self.runs = list[Path]()
+        self.sealed = list[object]()
 
     def add(self, *lines: LineData, sealed: bool, has_fault: bool = False, opening: RunOpen = OPENING) -> Path:
         self.runs.append(run := self.folder / f"run{len(self.runs)}")

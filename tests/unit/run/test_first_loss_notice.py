@@ -26,7 +26,9 @@ def breaking(kind: str, event: str) -> Any:
     return stand_in(Declared(breaks=(kind,)), id=event, event=event)
 
 
-KILL, CUT, CRASH = breaking("guest-killed", "kill"), breaking("power-cut", "cut"), breaking("kernel-crash", "crash")
+KILL = breaking("guest-killed", "kill")
+CUT = breaking("power-cut", "cut")
+CRASH = breaking("kernel-crash", "crash")
 
 
 @pytest.mark.parametrize(

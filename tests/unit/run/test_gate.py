@@ -22,7 +22,8 @@ from pytest_pveha.run.planning.codes import check_levels
 from pytest_pveha.terms.finding import Code, carried_by
 
 INVENTORY = load(Path(__file__).parents[3] / "inventories" / "sim-3node.yml")
-FAILS, WARNS = Code("fails", "", ""), Code("warns", "", "", "warning")
+FAILS = Code("fails", "", "")
+WARNS = Code("warns", "", "", "warning")
 BACKUP = manager.TASK("pve1", task="vzdump")
 
 

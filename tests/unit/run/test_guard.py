@@ -131,7 +131,8 @@ def test_the_plan_is_held_to_the_production_guests_that_really_run_on_a_node() -
     ],
 )
 def test_only_the_sudden_loss_of_known_nodes_gets_a_forecast(fault: Fault, lives_on: list[float]) -> None:
-    guard, asked = guard_of(), []
+    guard = guard_of()
+    asked = []
 
     def line(name: str, nodes: object, *, lives_on: float, **_: object) -> SimpleNamespace:
         asked.append(lives_on)

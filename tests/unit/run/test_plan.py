@@ -108,7 +108,8 @@ def test_who_must_lead_for_the_best_node_to_play_a_role(role: str, fit: Fits, to
 @pytest.mark.parametrize("worse", [fit for fit in Fit if fit is not Fit.GOOD])
 def test_a_role_goes_to_the_node_that_suits_best(worse: Fit) -> None:
     """The other one is left for ``other-2``, which says why it doesn't suit."""
-    fit, chosen = fitting(n2=worse), NodeChooser()
+    fit = fitting(n2=worse)
+    chosen = NodeChooser()
     assert cast("other-1", THREE, "n1", {"n2": 9}, fit=fit) == "n3"
     assert cast("fullest", THREE, "n1", {"n2": 9, "n3": 1}, fit=fit) == ("n2" if worse.suits else "n3")
     chosen.note("test", [], ["n3"])
@@ -149,7 +150,8 @@ def test_a_plan_foresees_another_master(tmp_path: Path) -> None:
         tmp_path, REAL.replace("faults: [", "faults: [process, ").replace("targets: [pve2", "targets: [pve1, pve2")
     )
     may = replace(POWER, may=("service-stopped",))
-    master, other = replace(MASTER, fit=fitting(pve1=Fit.LACKING)), replace(OTHER, fit=fitting(pve2=Fit.LACKING))
+    master = replace(MASTER, fit=fitting(pve1=Fit.LACKING))
+    other = replace(OTHER, fit=fitting(pve2=Fit.LACKING))
     assert hit(plan(site, scene(), "all", [replace(master, declared=may)])) == ["pve2"]
     assert hit(plan(site, scene(), "all", [replace(other, declared=may)])) == ["pve1"]
     assert hit(plan(site, scene(), "all", [master])) == ["pve1"]
@@ -364,7 +366,9 @@ def test_the_room_of_a_node_that_is_the_tiebreaker_is_no_side() -> None:
 
 def test_each_node_is_hit_before_one_is_hit_again() -> None:
     """A test for every other node has each of them once; of two tests for one node, each has another one."""
-    names, busy, chosen = ("n1", "n2", "n3", "n4"), {"n1": 2, "n2": 1, "n3": 1}, NodeChooser()
+    names = ("n1", "n2", "n3", "n4")
+    busy = {"n1": 2, "n2": 1, "n3": 1}
+    chosen = NodeChooser()
 
     def choose(test: str, role: str) -> str:
         (node,) = cast_side(role, names, "n1", busy, hits=chosen.hits(test, ["power"])) or ("",)

@@ -20,7 +20,9 @@ from pytest_pveha.terms.price import DAMAGE, STOPS
 from pytest_pveha.terms.run_plan import Gap, RunPlan
 
 IDS = [f"vm:{101 + number}" for number in range(40)]
-RESTARTED, SHUT_DOWN, MIGRATED = IDS[:8], IDS[8:11], IDS[11:]
+RESTARTED = IDS[:8]
+SHUT_DOWN = IDS[8:11]
+MIGRATED = IDS[11:]
 RISKS = [f"risk {number} concerns {', '.join(MIGRATED[number:][:12])}, so we would miss it" for number in range(5)]
 
 

@@ -41,6 +41,7 @@ def test_only_planned_work_that_leaves_vms_running_migrates_them():
 
 
 def test_a_container_keeps_its_recovery_time_because_it_restarts_on_each_move():
-    vm, container = SimpleNamespace(sid="vm:101"), SimpleNamespace(sid="ct:102")
+    vm = SimpleNamespace(sid="vm:101")
+    container = SimpleNamespace(sid="ct:102")
     parts = with_downtime_of_vms(Measure("recovery_time", "s", (vm, container)))
     assert [(part.measure, part.guests) for part in parts] == [("downtime", (vm,)), ("recovery_time", (container,))]

@@ -19,7 +19,8 @@ from pytest_pveha.handles.network.ring_cards import RingWiring
 from pytest_pveha.observe.watchers.guest_networks import Crossing, NetworkProbes
 from pytest_pveha.scenario.guest_networks import _addresses_in, _Search, _to_ping
 
-FIRST, SECOND = "bc:24:11:00:00:01", "bc:24:11:00:00:02"
+FIRST = "bc:24:11:00:00:01"
+SECOND = "bc:24:11:00:00:02"
 ROUTER = {
     "net0": f"virtio={FIRST.upper()},bridge=vmbr0,trunks=20;30;40",
     "net1": f"virtio={SECOND.upper()},bridge=vmbr1,tag=50",
@@ -62,7 +63,9 @@ def test_a_nodes_address_shows_only_its_own_vlan() -> None:
     assert [wiring.addresses_in("vmbr0", tag) for tag in (0, 20, 30)] == [{"10.0.1.1"}, {"10.0.20.1"}, set()]
 
 
-OWN, FLOATING, OTHER = Ping("10.0.1.2"), Ping("10.0.1.100"), Ping("10.0.1.3")
+OWN = Ping("10.0.1.2")
+FLOATING = Ping("10.0.1.100")
+OTHER = Ping("10.0.1.3")
 
 
 @pytest.mark.parametrize(

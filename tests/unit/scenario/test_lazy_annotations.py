@@ -26,7 +26,9 @@ def test_a_fault_may_have_them(monkeypatch):
 
     @dataclass(frozen=True)
     class FanStopped(fault.Fault):
-        kind, family, hits = "fan-stopped", "power", "node"
+        kind = "fan-stopped"
+        family = "power"
+        hits = "node"
         node: Node
 
     assert list(fault.FAULTS) == ["FanStopped"]

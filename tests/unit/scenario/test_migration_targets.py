@@ -7,7 +7,8 @@ import pytest
 from pytest_pveha.scenario.site_guests import untried
 
 NODES = frozenset(("pve1", "pve2", "pve3", "pve4"))
-PLAIN, VLAN = frozenset(("vmbr0",)), frozenset(("vmbr0 VLAN 20",))
+PLAIN = frozenset(("vmbr0",))
+VLAN = frozenset(("vmbr0 VLAN 20",))
 
 
 def test_a_network_with_a_guest_on_each_node_needs_no_visit() -> None:
@@ -29,7 +30,8 @@ def test_the_only_guest_of_a_network_tries_every_node() -> None:
 def test_guests_of_one_network_share_the_nodes(may: dict[str, frozenset[str]]) -> None:
     """Each node is tried by one of them, and only by one that may run there."""
     running = {"vm:1": "pve1", "vm:2": "pve1", "vm:3": "pve2"}
-    networks, may = dict.fromkeys(running, VLAN), dict.fromkeys(running, NODES) | may
+    networks = dict.fromkeys(running, VLAN)
+    may = dict.fromkeys(running, NODES) | may
     tried = [(sid, node) for sid in running for node in untried(sid, running, networks, may)]
     assert sorted(node for _, node in tried) == ["pve3", "pve4"]
     assert len({sid for sid, _ in tried}) == 2

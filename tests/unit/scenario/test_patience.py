@@ -42,7 +42,8 @@ def wait(monkeypatch):
             return (observer.site.clock.now().mono - begin) // SECOND
 
         monkeypatch.setattr(patience, "migrations", lambda _: [min(passed(), progress_until)])
-        rule, never = patience_of(observer, rto), Condition("x", lambda _: no("not yet"), **condition)
+        rule = patience_of(observer, rto)
+        never = Condition("x", lambda _: no("not yet"), **condition)
         with rule.broken(fault) if fault else nullcontext():
             if failed:
                 rule.failed(never)
@@ -74,7 +75,8 @@ def test_a_wait_ends_early_only_if_healing_helps(wait, case, error, seconds):
 def test_a_failed_test_waits_for_nothing_but_the_node_while_a_guest_is_still_down(failed):
     observer = fake_observer(guests=[DB])
     observer.guest_answers = fake(GuestAnswers, silent=True)
-    rule, answers = patience_of(observer, 360), Condition("x", lambda _: no("not yet"), limit=600)
+    rule = patience_of(observer, 360)
+    answers = Condition("x", lambda _: no("not yet"), limit=600)
     with rule.broken(2700):
         rule.give_up(answers)
         if failed:
@@ -92,8 +94,10 @@ def test_an_rto_beyond_the_end_of_the_fault_rejects_nothing(wait):
 
 
 def test_limits_follow_the_sites_token_boot_time_and_rto():
-    observer, node = fake_observer(), fake_node("n1")
-    observer.incident.settles, observer.boot_seconds["n1"] = 70.0, 420.0
+    observer = fake_observer()
+    node = fake_node("n1")
+    observer.incident.settles = 70.0
+    observer.boot_seconds["n1"] = 420.0
     conditions = ha.membership_lost(node), ha.all_fenced(Nodes([node])), ha.online(node), ha.answering(Guests([DB]))
     assert [patience_of(observer, 600).limit_of(one) for one in conditions] == [130, 355, 1245, 1200]
 

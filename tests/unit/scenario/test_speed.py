@@ -18,7 +18,8 @@ def audit(monkeypatch):
     monkeypatch.setattr(speed, "work_under_way", lambda observer: "")
 
     def ask(*timings, objective=1.5):
-        left, clock = list(timings), ManualClock()
+        left = list(timings)
+        clock = ManualClock()
 
         def slowdowns(places, seconds):
             times = left.pop(0)

@@ -6,7 +6,8 @@ from pytest_pveha.faults.fault import QuorumLoss, Reach
 from pytest_pveha.handles.cluster.corosync import Ring
 from pytest_pveha.scenario.injection import is_tried_first
 
-USUAL, SLOW = Ring(4.95, device=False), Ring(17.7, device=False)
+USUAL = Ring(4.95, device=False)
+SLOW = Ring(17.7, device=False)
 """With a token timeout of 17.7 s, a cut of 25 s stalled five nodes of corosync 3.1.7 for 54 s."""
 
 

@@ -192,7 +192,8 @@ def mistakes_of(tmp_path, body, *breaks):
     return mistakes_in(module.draft, SITE, OURS, Declared(breaks=breaks))
 
 
-CUT, MOVE = "with faults.power_cut(victim):; ", "with faults.guest_moved(guest, victim):; "
+CUT = "with faults.power_cut(victim):; "
+MOVE = "with faults.guest_moved(guest, victim):; "
 CLAIM = ";run.claim(lost_writes(guests), none=True)"
 
 

@@ -9,7 +9,8 @@ from pytest_pveha.terms.placement import Placement, node_in, on_any_node, seen_n
 
 
 def test_a_guest_id_is_split_and_joined() -> None:
-    vm, container = GuestId.of("vm:101"), GuestId.of("ct:102")
+    vm = GuestId.of("vm:101")
+    container = GuestId.of("ct:102")
     assert (vm.is_vm, vm.is_container, vm.number, vm.vmid, vm.api_type) == (True, False, "101", 101, "qemu")
     assert (container.is_vm, container.is_container, container.api_type) == (False, True, "lxc")
     assert [str(GuestId.vm(101)), str(GuestId.from_api("lxc", "102"))] == ["vm:101", "ct:102"]

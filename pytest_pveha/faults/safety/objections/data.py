@@ -90,7 +90,8 @@ class CephSurvey(FaultSurvey):
         daemons = site.ceph.daemons([node.name for node in survivors], self.deadline())
         osds_of_nodes = [daemons.osds.get(node, ()) for node in reach.nodes]
         osds = tuple(sorted(reach.ceph.osds.union(*osds_of_nodes)))
-        ok_to_stop_reply, maps = None, None
+        ok_to_stop_reply = None
+        maps = None
         if osds:
             ok_to_stop_reply = self.ask_first(survivors, lambda node: node.ceph_ok_to_stop(osds, self.deadline()))
             maps = self._steady_maps(reach, osds)
@@ -220,7 +221,8 @@ def room(survey: CephSurvey, reach: Reach) -> Objections:
     ceph = survey.ceph_without(reach)
     if ceph is None or not ceph.osds or reach.quorum.intended:
         return
-    prediction, limit = ceph.prediction, ceph.backfillfull
+    prediction = ceph.prediction
+    limit = ceph.backfillfull
     if prediction is None:
         yield MAPS_UNKNOWN()
     elif prediction.rebuild_bytes and prediction.fullest >= limit:
@@ -241,7 +243,8 @@ def mons(survey: CephSurvey, reach: Reach) -> Objections:
     if ceph is None or reach.quorum.intended:
         return
     lost_nodes = reach.nodes | reach.ceph.mons
-    all_mons, lost_mons = set[str](), set[str]()
+    all_mons = set[str]()
+    lost_mons = set[str]()
     for node, its_mons in ceph.mons.items():
         all_mons.update(its_mons)
         if node in lost_nodes:

@@ -212,7 +212,8 @@ def clocks(survey: ManagerSurvey, reach: Reach) -> Objections:
         yield from unsure
         return
     # the least and the greatest possible offset of each clock from ours
-    least, greatest = {"this machine": 0.0}, {"this machine": 0.0}
+    least = {"this machine": 0.0}
+    greatest = {"this machine": 0.0}
     for node, clock in survey.clocks.items():
         least[node], greatest[node] = clock.offset - clock.error, clock.offset + clock.error
     slowest = min(greatest, key=lambda name: greatest[name])

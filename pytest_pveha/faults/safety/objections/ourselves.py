@@ -83,7 +83,8 @@ class OwnSurvey(FaultSurvey):
     def addresses(self) -> Mapping[str, frozenset[str]]:
         """Node → its own addresses, without loopback, which every machine has."""
         # the node's interfaces, and the address at which our SSH connection arrives there
-        listed, connections = self.readings(ADDRESSES), self.readings(WAY)
+        listed = self.readings(ADDRESSES)
+        connections = self.readings(WAY)
         by_node = {}
         for node in self.members():
             addresses = set(listed.get(node.name, ()))

@@ -48,7 +48,8 @@ def would_hang(site: Site, shares: NodeShares, node: str, guests: Collection[Gue
     if node not in shares.nodes:
         return
     homes = {guest.sid: guest.node for guest in guests if guest.status != "stopped" and not guest.template}
-    sids, storages = set(), set()
+    sids = set()
+    storages = set()
     for sid, hardware in site.cluster.hardware_of(homes).items():
         for need in shares.needs(hardware, homes[sid]):
             if need.node == node and need.use != "start":

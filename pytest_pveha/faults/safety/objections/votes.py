@@ -111,7 +111,9 @@ def enough(survey: VoteSurvey, reach: Reach) -> Objections:
     if not survey.counted:
         yield VOTES_UNKNOWN(command="pvecm status" if survey.proxmox else "corosync-quorumtool -s")
         return
-    present, needed, expected = _present(survey), _needed(survey), _expected(survey)
+    present = _present(survey)
+    needed = _needed(survey)
+    expected = _expected(survey)
     lost_device_votes = survey.device_votes if reach.quorum.device and survey.qdevice_connected else 0
     left = present - lost_device_votes - sum(survey.votes.get(node, 0) for node in reach.nodes & survey.online)
     if not survey.quorate:

@@ -74,7 +74,8 @@ def vector_text(vector: dict[str, Any]) -> str:
 
 def size_text(number: float) -> str:
     """Return bytes as Ceph's tables print them."""
-    value, units = float(number), ["B", "KiB", "MiB", "GiB", "TiB", "PiB"]
+    value = float(number)
+    units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"]
     while value >= 1024 and len(units) > 1:
         value /= 1024
         units.pop(0)

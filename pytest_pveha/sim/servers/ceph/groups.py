@@ -51,7 +51,8 @@ def listed(ceph: Ceph, pool: str = "", osd: int | None = None, states: frozenset
 
 
 def _row(ceph: Ceph, group: Group, state: str) -> dict[str, Any]:
-    changed, now = stamp(ceph, group.changed), stamp(ceph, ceph.digest.told.at)
+    changed = stamp(ceph, group.changed)
+    now = stamp(ceph, ceph.digest.told.at)
     unserved = group.unserved_since or ceph.digest.told.at
     return {
         **_brief(ceph, group, state),
@@ -77,7 +78,8 @@ def _row(ceph: Ceph, group: Group, state: str) -> dict[str, Any]:
 
 def stat(ceph: Ceph) -> dict[str, Any]:
     """``ceph pg stat -f json``."""
-    told, size = ceph.digest.told, totals(ceph)
+    told = ceph.digest.told
+    size = totals(ceph)
     summary: dict[str, Any] = {
         "num_pg_by_state": [{"name": state, "num": number} for state, number in told.states.items()],
         "num_pgs": sum(told.states.values()),
@@ -92,7 +94,8 @@ def stat(ceph: Ceph) -> dict[str, Any]:
 
 def stat_text(ceph: Ceph) -> str:
     """``ceph pg stat``: one line."""
-    told, size = ceph.digest.told, totals(ceph)
+    told = ceph.digest.told
+    size = totals(ceph)
     states = ", ".join(f"{number} {state}" for state, number in told.states.items())
     data = sum(pool.bytes for pool in ceph.pools.values())
     line = (

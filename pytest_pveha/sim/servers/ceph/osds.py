@@ -216,7 +216,8 @@ def df(ceph: Ceph) -> dict[str, Any]:
                 "status": "up" if osd.up else "down",
             }
         )
-    total, used = sum(row["kb"] for row in rows), sum(row["kb_used"] for row in rows)
+    total = sum(row["kb"] for row in rows)
+    used = sum(row["kb_used"] for row in rows)
     ratios = [row["var"] for row in rows if row["kb"]]
     spread = sum((100 * osd.fullness - 100 * average) ** 2 for osd in inside) / max(1, len(inside))
     return {

@@ -12,7 +12,8 @@ def status_text(ceph: Ceph) -> str:
     """``ceph -s``."""
     report = status(ceph)
     checks = health(ceph, detail=False)["checks"].values()
-    osdmap, pgmap = report["osdmap"], report["pgmap"]
+    osdmap = report["osdmap"]
+    pgmap = report["pgmap"]
     standbys = f", standbys: {', '.join(ceph.managers.standbys())}" if ceph.managers.standbys() else ""
     flags = ",".join(sorted(ceph.flags))
     lines = [

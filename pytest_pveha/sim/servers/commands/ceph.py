@@ -19,7 +19,10 @@ from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world.ceph import FLAGS, Ceph, Osd
 from pytest_pveha.sim.world.model import Node
 
-_ENOENT, _EAGAIN, _EBUSY, _EINVAL = 2, 11, 16, 22
+_ENOENT = 2
+_EAGAIN = 11
+_EBUSY = 16
+_EINVAL = 22
 _PATIENCE = 300.0
 """client_mount_timeout."""
 _MANAGER = ("pg", "osd df", "osd ok-to-stop", "osd perf", "osd safe-to-destroy")
@@ -51,7 +54,8 @@ def _ceph(call: Invocation) -> Result:
     request = " ".join(words)
     asks_manager = request.startswith(_MANAGER)
     changes = request.startswith(_CHANGES)
-    node, timeline = call.facts.node, ceph.world.timeline
+    node = call.facts.node
+    timeline = ceph.world.timeline
 
     def connected() -> bool:
         return node.running and ceph.mons.heard_from(node.name)

@@ -17,12 +17,18 @@ from pytest_pveha.sim.world.model import Node
 
 
 def _quorum_text(facts: NodeFacts, *, hexadecimal: bool) -> str:
-    view, node = facts.view, facts.node
-    nodes, device = len(view.members), bool(facts.world.spec.qdevice)
+    view = facts.view
+    node = facts.node
+    nodes = len(view.members)
+    device = bool(facts.world.spec.qdevice)
     two_node = facts.two_node
-    quorate, expected, quorum = view.quorate, view.expected_votes, view.quorum
+    quorate = view.quorate
+    expected = view.expected_votes
+    quorum = view.quorum
     if facts.world.points.ask("expects_one_vote", False, node):
-        quorate, expected, quorum = True, 1, 1
+        quorate = True
+        expected = 1
+        quorum = 1
     flags = ("2Node " if two_node else "") + ("Quorate " if quorate else "")
     flags += ("WaitForAll " if two_node else "") + ("Qdevice " if device else "")
     blocked = " " if quorate else "Activity blocked"
@@ -57,7 +63,8 @@ def _membership_text(facts: NodeFacts, *, hexadecimal: bool) -> str:
         flags = f"{_device_flags(facts, member):>10} " if device else ""
         text += f"{number}          1 {flags}{name}{' (local)' if member is facts.node else ''}\n"
     if device:
-        votes, all_of_them = facts.view.device_votes, facts.world.corosync.device.votes
+        votes = facts.view.device_votes
+        all_of_them = facts.world.corosync.device.votes
         silent = "" if votes else f" (votes {all_of_them})"
         text += f"{'0x00000000' if hexadecimal else f'{0:10d}'} {votes:10d}            Qdevice{silent}\n"
     return text

@@ -81,7 +81,8 @@ def _knock(call: Invocation, host: str, port: int) -> Result:
 
 def _outlets(call: Invocation, given: dict[str, str], path: str) -> Result:
     """Run the PDU's web interface: /outlets/NODE returns on or off, and accepts either by PUT."""
-    world, (_, folder, node) = call.facts.world, [*path.split("/"), "", ""][:3]
+    world = call.facts.world
+    (_, folder, node) = [*path.split("/"), "", ""][:3]
     if _user(call, given.get("--config", "")) != world.pdu_login:
         return Result(22, err="curl: (22) The requested URL returned error: 401\n", wait=_ASKING_SECONDS)
     if folder != "outlets" or node not in world.nodes:

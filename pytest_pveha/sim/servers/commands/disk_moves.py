@@ -16,7 +16,8 @@ _SMALL = 4 << 20
 
 def move_disk(facts: NodeFacts, guest: Guest, key: str, storage: str, *, delete: bool) -> Result:
     """Copy a volume to that storage. Without ``delete``, the old one stays in the configuration as unused."""
-    world, config = facts.world, config_of(facts.world, guest)
+    world = facts.world
+    config = config_of(facts.world, guest)
     if why := _refusal(facts, guest, config, key, storage):
         return Result(255, err=f"{why}\n")
     old_volume, comma, options = config[key].partition(",")

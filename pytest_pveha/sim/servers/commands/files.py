@@ -73,7 +73,8 @@ def _cat(call: Invocation) -> Result:
     paths = [arg for arg in call.args if arg not in ("--", "-")]
     if not paths:
         return Result(out=call.input)
-    out, err = "", ""
+    out = ""
+    err = ""
     for path in paths:
         try:
             out += _read(call.facts, path)
@@ -123,7 +124,8 @@ def _mkdir(call: Invocation) -> Result:
 @command("rm")
 def _rm(call: Invocation) -> Result:
     letters, paths = _split(call.args)
-    force, recursive = "f" in letters, bool(letters & {"r", "R", "--recursive"})
+    force = "f" in letters
+    recursive = bool(letters & {"r", "R", "--recursive"})
 
     def remove(path: str) -> None:
         try:
@@ -158,7 +160,8 @@ def _mv(call: Invocation) -> Result:
 
 def _moves_a_guest(facts: NodeFacts, old: str, new: str) -> bool:
     """Give the guest to another node if these paths say so (pve-docs 9.2, pmxcfs.adoc, "Recovery")."""
-    world, named = facts.world, _GUESTS_FILE.fullmatch(old)
+    world = facts.world
+    named = _GUESTS_FILE.fullmatch(old)
     guest = world.guests.get(int(named["vmid"])) if named else None
     if named is None or guest is None or guest.config_node != named["node"] or not world.quorate(facts.node):
         return False
@@ -196,7 +199,8 @@ def _sync(call: Invocation) -> Result:
 @command("ls")
 def _ls(call: Invocation) -> Result:
     letters, paths = _split(call.args)
-    out, err = "", ""
+    out = ""
+    err = ""
     for path in paths or ["/root"]:
         if not _exists(call.facts, path):
             err += f"ls: cannot access '{path}': {NO_SUCH}\n"
@@ -234,7 +238,8 @@ def _chmod(call: Invocation) -> Result:
 def _realpath(call: Invocation) -> Result:
     """``realpath PATH`` and ``readlink -f PATH``: the last name need not exist, with ``-m`` none (realpath(1))."""
     letters, paths = _split(call.args)
-    out, err = "", ""
+    out = ""
+    err = ""
     for path in paths:
         path = _USRMERGE.sub("/usr/", path)
         parent = path.rstrip("/").rpartition("/")[0]
@@ -256,7 +261,8 @@ def _sha256sum(call: Invocation) -> Result:
 
 
 def _summed(call: Invocation, algorithm: str) -> Result:
-    out, err = "", ""
+    out = ""
+    err = ""
     for path in _split(call.args)[1]:
         try:
             digest = hashlib.new(algorithm, _read(call.facts, path).encode(), usedforsecurity=False).hexdigest()
@@ -269,7 +275,8 @@ def _summed(call: Invocation, algorithm: str) -> Result:
 @command("cut")
 def _cut(call: Invocation) -> Result:
     """Print one field of each line of the input."""
-    field, between = option(call.args, "-f") or "", option(call.args, "-d") or "\t"
+    field = option(call.args, "-f") or ""
+    between = option(call.args, "-d") or "\t"
     if not field.isdecimal() or field == "0":
         return Result(1, err="cut: only -d CHARACTER -f NUMBER is played here\n")
     rows = [line.split(between) for line in call.input.splitlines()]
@@ -286,7 +293,8 @@ def _stat(call: Invocation) -> Result:
     if "-f" in args:
         free = call.facts.world.points.ask("free_blocks", 59713347, call.facts.node)
         return Result(out=f"{free} 4096\n")
-    out, err = "", ""
+    out = ""
+    err = ""
     for path in paths:
         if form == "%Y" and (lock := call.facts.world.pmxcfs.lock_at(call.facts.node, path)) is not None:
             out += f"{int(call.facts.world.utc_of(lock.changed, call.facts.world.nodes[lock.holder]))}\n"
@@ -323,7 +331,8 @@ def _test(call: Invocation) -> Result:
     args = [arg for arg in call.args if arg != "]"]
     wanted = True
     if args[:1] == ["!"]:
-        args, wanted = args[1:], False
+        args = args[1:]
+        wanted = False
     facts = call.facts
     match args:
         case ["-d", path]:
@@ -396,7 +405,8 @@ def _sed(call: Invocation) -> Result:
             name = re.fullmatch(r"/etc/pve/.*/(\d+)\.conf", path)
             if name is None or generated_files.content(call.facts, path) is None:
                 return Result(2, err=f"sed: can't read {path}: {NO_SUCH}\n")
-            guest, pattern = call.facts.world.guests[int(name[1])], re.compile(script[1:-2])
+            guest = call.facts.world.guests[int(name[1])]
+            pattern = re.compile(script[1:-2])
             if guest.config is not None:
                 guest.config = {key: text for key, text in guest.config.items() if not pattern.search(f"{key}: {text}")}
                 return Result()

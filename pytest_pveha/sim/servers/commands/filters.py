@@ -16,14 +16,16 @@ _IPTABLES = "ip filter"
 _VERDICTS = ("DROP", "ACCEPT", "REJECT", "RETURN")
 _LONGEST = 28
 """The longest name of a chain."""
-_MISUSED, _IN_USE = 2, 4
+_MISUSED = 2
+_IN_USE = 4
 """Exit statuses besides 1."""
 _BUILT_IN = {"INPUT": IN, "FORWARD": "forward", "OUTPUT": OUT}
 
 
 @command("nft")
 def _nft(call: Invocation) -> Result:
-    facts, args = call.facts, [arg for arg in call.args if arg not in ("-n", "-nn", "-a", "-s")]
+    facts = call.facts
+    args = [arg for arg in call.args if arg not in ("-n", "-nn", "-a", "-s")]
     tables = facts.world.network.tables(facts.node)
     match args:
         case ["list", "tables", *_]:
@@ -115,7 +117,8 @@ def _apply(facts: NodeFacts, table: FirewallTable, args: list[str]) -> str | Non
             for chain in (name, *(words[at + 1] for at, word in enumerate(words[:-1]) if word == "-j")):
                 if chain not in table.chains and chain not in _VERDICTS:
                     raise _Trouble(f"Chain '{chain}' does not exist", _MISUSED)
-            rules, wanted = _chain(table, name).rules, _rule(table, words).text
+            rules = _chain(table, name).rules
+            wanted = _rule(table, words).text
             match = next((rule for rule in rules if rule.text == wanted), None)
             if match is None:
                 raise _Trouble("Bad rule (does a matching rule exist in that chain?).")
@@ -150,7 +153,8 @@ def _delete_chain(table: FirewallTable, name: str) -> None:
 
 
 def _rule(table: FirewallTable, words: list[str]) -> FirewallRule:
-    rule, rest = FirewallRule("", counter=True), list(words)
+    rule = FirewallRule("", counter=True)
+    rest = list(words)
     text: list[str] = []
     while rest:
         key = rest.pop(0)
@@ -202,7 +206,8 @@ def _specified(table: FirewallTable, only: str | None) -> str:
 
 def _counted(facts: NodeFacts, table: FirewallTable, only: str | None) -> str:
     """Return the rules with their counters, as ``iptables -nvL`` prints them, roughly."""
-    network, out = facts.world.network, ""
+    network = facts.world.network
+    out = ""
     for chain in [_chain(table, only)] if only is not None else table.chains.values():
         out += f"Chain {chain.name}\n    pkts      bytes target\n"
         for rule in chain.rules:

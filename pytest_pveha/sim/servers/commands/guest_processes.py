@@ -45,7 +45,8 @@ def _lxc_info(call: Invocation) -> Result:
 @command("lxc-attach")
 def _lxc_attach(call: Invocation) -> Result:
     """Run a program in a container that runs here. It needs no /etc/pve, and waits while the container is frozen."""
-    name, words = option(call.args, "-n"), call.args[call.args.index("--") + 1 :]
+    name = option(call.args, "-n")
+    words = call.args[call.args.index("--") + 1 :]
     guest = call.facts.world.guests.get(int(name)) if name and name.isdecimal() else None
     if guest is not None and guest.kind == "ct" and (process := guest.processes.get(call.facts.node.name)):
         if guest.paused:

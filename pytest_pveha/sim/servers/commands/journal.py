@@ -24,7 +24,8 @@ def _logger(call: Invocation) -> Result:
 
 @command("journalctl")
 def _journalctl(call: Invocation) -> Result:
-    facts, args = call.facts, call.args
+    facts = call.facts
+    args = call.args
     if "--sync" in args:
         return Result()
     if "--list-boots" in args:
@@ -57,7 +58,8 @@ def _journalctl(call: Invocation) -> Result:
         return Result(0 if words is None else 1, out="" if silent else "-- No entries --\n")
     form = option(args, "-o", "--output") or "short"
     host = "" if "--no-hostname" in args else f"{facts.node.name} "
-    out, last = [], lines[0][0].boot_id
+    out = []
+    last = lines[0][0].boot_id
     for line, epoch in lines:
         if line.boot_id != last:
             last = line.boot_id

@@ -28,7 +28,8 @@ _LINK = re.compile(
 
 @command("ip")
 def _ip(call: Invocation) -> Result:
-    facts, words = call.facts, [arg for arg in call.args if arg not in ("-o", "-oneline")]
+    facts = call.facts
+    words = [arg for arg in call.args if arg not in ("-o", "-oneline")]
     if (result := ip_link(facts, words)) is not None:
         return result
     if bridges.change(facts.world, facts.node, words):
@@ -99,7 +100,9 @@ def _one(facts: NodeFacts, what: str, name: str, family: str) -> Result:
 
 def _addresses(facts: NodeFacts, name: str) -> list[str]:
     """The addresses of that card. The first bridge has the cluster's; Ceph's networks have cards of their own."""
-    node, network, ceph = facts.node, facts.world.network, facts.world.ceph
+    node = facts.node
+    network = facts.world.network
+    ceph = facts.world.ceph
     if name == "lo":
         return ["127.0.0.1/8", "::1/128"]
     if name == "vmbr0":
@@ -110,7 +113,8 @@ def _addresses(facts: NodeFacts, name: str) -> list[str]:
 
 
 def _set(facts: NodeFacts, name: str, *, up: bool) -> Result:
-    ceph, kinds = facts.world.ceph, {name: kind for kind, name in CARDS.items()}
+    ceph = facts.world.ceph
+    kinds = {name: kind for kind, name in CARDS.items()}
     cards = _guests_cards(facts)
     if ceph is not None and kinds.get(name) in ceph.network.kinds:
         ceph.network.set_link(facts.node.name, kinds[name], up)
@@ -135,7 +139,8 @@ def _activate(facts: NodeFacts, name: str, member: str) -> Result:
 
 def _neighbour(facts: NodeFacts, address: str) -> str:
     """Return the neighbour entry of that address, with the MAC address of a guest or of a server that the nodes use."""
-    world, pbs = facts.world, facts.world.pbs
+    world = facts.world
+    pbs = facts.world.pbs
     guests = [guest for guest in world.guests.values() if f"ip={address}/" in str(config_of(world, guest))]
     guests += [guest for guest in world.guests.values() if world.network.guest_address(guest.vmid) == address]
     servers = {ROUTER, world.spec.qdevice_host, *(storage.spec.server for storage in world.storages)}
@@ -153,7 +158,8 @@ def _neighbour(facts: NodeFacts, address: str) -> str:
 
 def _lines(facts: NodeFacts) -> dict[str, str]:
     """Return a line for each link, by its name."""
-    ask, node = facts.world.points.ask, facts.node
+    ask = facts.world.points.ask
+    node = facts.node
     cards = {"lo": _LOOPBACK, "eno1": _uplink(plugged_in=ask("uplink", True, node))}
     cards |= {name: _alone(at, name) for at, name in enumerate(ask("bridges", ["vmbr0"], node), 4)}
     cards |= {name: _shown(at, name, card.link_up) for at, (name, card) in enumerate(_guests_cards(facts).items(), 8)}
@@ -185,7 +191,9 @@ def _detailed(facts: NodeFacts) -> list[dict[str, Any]]:
 
 def _others(facts: NodeFacts) -> Iterator[tuple[str, bool]]:
     """Return the cards of Ceph's networks and of bonds, and whether each is up."""
-    ceph, bonds, node = facts.world.ceph, facts.world.bonds, facts.node
+    ceph = facts.world.ceph
+    bonds = facts.world.bonds
+    node = facts.node
     for kind in ceph.network.kinds if ceph is not None else ():
         yield CARDS[kind], ceph is not None and ceph.network.up(node.name, kind)
     for bond in bonds.specs:

@@ -34,16 +34,21 @@ def _ping(call: Invocation) -> Result:
     host = call.args[-1] if call.args else ""
     if not host or host.startswith("-"):
         return Result(1, err="ping: usage error: Destination address required\n")
-    count, interval = int(wanted["-c"] or 5), float(wanted["-i"] or 1.0)
-    world, paths, ceph = call.facts.world, call.facts.world.paths, call.facts.world.ceph
+    count = int(wanted["-c"] or 5)
+    interval = float(wanted["-i"] or 1.0)
+    world = call.facts.world
+    paths = call.facts.world.paths
+    ceph = call.facts.world.ceph
     if host in world.nodes:
         host = world.network.address(world.nodes[host])
     elif host == world.spec.qdevice_name:
         host = world.spec.qdevice_host
     if ceph is not None and (holder := ceph.network.holder(host)):
-        room, heard = world.nodes[holder].spec.room, ceph.network.echoed(call.facts.node.name, host)
+        room = world.nodes[holder].spec.room
+        heard = ceph.network.echoed(call.facts.node.name, host)
     elif world.network.node_at(host) is not None or host == world.spec.qdevice_host:
-        room, heard = paths.room(host), world.network.echoed(call.facts.node, host)
+        room = paths.room(host)
+        heard = world.network.echoed(call.facts.node, host)
     elif guest := guest_with(call.facts, host)[0]:
         room = call.facts.node.spec.room
         heard = world.guest_answering(guest.vmid) and world.points.ask("answers_pings", True, guest)
@@ -59,7 +64,8 @@ def _ping(call: Invocation) -> Result:
 @command("ssh")
 def _ssh(call: Invocation) -> Result:
     """Run ssh to another node, which can only say its name or count the bytes it gets; wording of OpenSSH 10.0."""
-    host, world = next((arg.partition("@")[2] for arg in call.args if "@" in arg), ""), call.facts.world
+    host = next((arg.partition("@")[2] for arg in call.args if "@" in arg), "")
+    world = call.facts.world
     if call.args[-2:] != ["wc", "-c"] and call.args[-1:] != ["hostname"]:
         return Result(255, err="ssh: only hostname and wc -c are played\n")
     node = _answering(call.facts, host)
@@ -93,7 +99,8 @@ def _sshd(call: Invocation) -> Result:
 
 def _answering(facts: NodeFacts, host: str) -> Node | None:
     """Return the node that answers at that address of a corosync link, of Ceph or of its management network."""
-    world, network = facts.world, facts.world.network
+    world = facts.world
+    network = facts.world.network
     if (node := network.node_at(host)) is not None:
         return node if network.echoed(facts.node, host) else None
     if world.ceph is not None and (holder := world.ceph.network.holder(host)):
@@ -145,7 +152,8 @@ def _cmapctl(call: Invocation) -> Result:
 
 
 def _totem(facts: NodeFacts) -> Iterator[tuple[str, int]]:
-    ring, world = facts.world.corosync, facts.world
+    ring = facts.world.corosync
+    world = facts.world
     slow = world.points.ask("token_factor", 1, facts.node)
     yield "consensus", round(ring.consensus * 1000 * slow)
     for link in range(world.spec.links):
@@ -170,7 +178,8 @@ def _link(facts: NodeFacts, other: Node, link: int) -> Iterator[tuple[str, str, 
     """Return one link's statistics on this node's daemon, in the order of the map."""
     own = other is facts.node
     up = own or facts.world.corosync.calls_up(facts.node, other, link)
-    paths, rooms = facts.world.paths, (facts.node.spec.room, other.spec.room)
+    paths = facts.world.paths
+    rooms = (facts.node.spec.room, other.spec.room)
     mean, worst = (0, 0) if own else (round(1000 * paths.mean(*rooms)), round(1000 * paths.worst(*rooms)))
     least = 0 if own else round(1000 * (paths.way(*rooms).delay_ms + paths.way(*rooms[::-1]).delay_ms))
     traffic = facts.world.network.traffic

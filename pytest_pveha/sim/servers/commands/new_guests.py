@@ -26,7 +26,8 @@ _BOOT = 6.0
 
 def create(facts: NodeFacts, vmid: int, given: dict[str, str]) -> Result:
     """Make a VM without a disk."""
-    world, memory = facts.world, int(given.get("memory", "512")) * _MIB
+    world = facts.world
+    memory = int(given.get("memory", "512")) * _MIB
     spec = GuestSpec(vmid, given.get("name", ""), facts.node.name, boot_seconds=_BOOT, memory_bytes=memory)
     if isinstance(guest := _stub(facts, replace(spec, agent=given.get("agent") == "1"), CREATE), Result):
         return guest
@@ -34,7 +35,8 @@ def create(facts: NodeFacts, vmid: int, given: dict[str, str]) -> Result:
     def written() -> None:
         ids = {"smbios1": f"uuid={new_uuid(world)}", "vmgenid": new_uuid(world)}
         meta = f"creation-qemu=10.1.2,ctime={int(facts.now)}"
-        guest.config, guest.lock = {"boot": " ", "meta": meta, **ids, **with_macs(facts, given)}, ""
+        guest.config = {"boot": " ", "meta": meta, **ids, **with_macs(facts, given)}
+        guest.lock = ""
 
     return task_of(facts, "qmcreate", vmid, 1.0, written)
 
@@ -42,7 +44,8 @@ def create(facts: NodeFacts, vmid: int, given: dict[str, str]) -> Result:
 def create_container(facts: NodeFacts, vmid: int, given: dict[str, str]) -> Result:
     """Make a container from a template (pve-container 6.1.10, API2/LXC.pm)."""
     storage, _, gib = given["rootfs"].partition(":")
-    size, memory = int(float(gib) * 1024) * _MIB, int(given.get("memory", "512")) * _MIB
+    size = int(float(gib) * 1024) * _MIB
+    memory = int(given.get("memory", "512")) * _MIB
     spec = GuestSpec(vmid, given.get("hostname", ""), facts.node.name, "ct", boot_seconds=1.0, memory_bytes=memory)
     if isinstance(guest := _stub(facts, spec, CREATE), Result):
         return guest
@@ -51,7 +54,8 @@ def create_container(facts: NodeFacts, vmid: int, given: dict[str, str]) -> Resu
         return refused
 
     def unpacked() -> None:
-        guest.config, guest.lock = {**given, "rootfs": f"{_attach(facts, guest, size)},size={size // _MIB}M"}, ""
+        guest.config = {**given, "rootfs": f"{_attach(facts, guest, size)},size={size // _MIB}M"}
+        guest.lock = ""
 
     return task_of(facts, "vzcreate", vmid, 2.0, unpacked)
 
@@ -61,9 +65,12 @@ def with_new_drives(facts: NodeFacts, guest: Guest, given: dict[str, str]) -> di
     made: dict[str, str] = {}
     for key in filter(DISK.fullmatch, given):
         if asked := re.fullmatch(r"([^:]+):(1|cloudinit)(,.*)?", given[key]):
-            storage, name, options = asked[1], f"disk-{len(made) + 1}", asked[3] or ""
+            storage = asked[1]
+            name = f"disk-{len(made) + 1}"
+            options = asked[3] or ""
             if asked[2] == "cloudinit":
-                name, options = "cloudinit", f"{options},media=cdrom"
+                name = "cloudinit"
+                options = f"{options},media=cdrom"
             volid = f"{storage}:vm-{guest.vmid}-{name}"
             facts.world.restores.volumes[volid] = (storage, guest.vmid, 4 * _MIB)
             made[key] = f"{volid}{options},size=4M"
@@ -91,7 +98,9 @@ def import_disk(facts: NodeFacts, guest: Guest, given: dict[str, str]) -> Result
 
 def clone(facts: NodeFacts, template: Guest, vmid: int, given: dict[str, str]) -> Result:
     """Make a full clone on the template's node."""
-    world, size, is_vm = facts.world, template.spec.disk_bytes, template.kind == "vm"
+    world = facts.world
+    size = template.spec.disk_bytes
+    is_vm = template.kind == "vm"
     spec = replace(template.spec, vmid=vmid, node=facts.node.name, template=False, ha=True, state="started")
     if isinstance(guest := _stub(facts, spec, "clone" if is_vm else CREATE), Result):
         return guest
@@ -105,14 +114,16 @@ def clone(facts: NodeFacts, template: Guest, vmid: int, given: dict[str, str]) -
         config.pop("template", None)
         config["scsi0" if is_vm else "rootfs"] = f"{_attach(facts, guest, size)},size={size >> 30}G"
         ids = {"smbios1": f"uuid={new_uuid(world)}", "vmgenid": new_uuid(world)} if is_vm else {}
-        guest.config, guest.lock = {**config, **ids, "description": given.get("description", "")}, ""
+        guest.config = {**config, **ids, "description": given.get("description", "")}
+        guest.lock = ""
 
     return task_of(facts, "qmclone" if is_vm else "vzclone", template.vmid, 1.0 + size / COPYING, copied)
 
 
 @command("vzdump")
 def _vzdump(call: Invocation) -> Result:
-    world, storage = call.facts.world, long_options(call.args[1:]).get("storage")
+    world = call.facts.world
+    storage = long_options(call.args[1:]).get("storage")
     guest = next((guest for guest in world.guests.values() if [str(guest.vmid)] == call.args[:1]), None)
     if guest is None or guest.config_node != call.facts.node.name:
         return Result(255, err="vzdump: only the backup of one guest of this node is played\n")
@@ -121,7 +132,9 @@ def _vzdump(call: Invocation) -> Result:
     if why := f"VM is locked ({guest.lock})" if guest.lock else world.points.ask("backup_error", "", guest):
         return Result(255, err=f"ERROR: Backup of VM {guest.vmid} failed - {why}\njob errors\n")
     identities.written(world, guest)
-    config, began, guest.lock = config_of(world, guest), int(call.facts.now), "backup"
+    config = config_of(world, guest)
+    began = int(call.facts.now)
+    guest.lock = "backup"
 
     def saved() -> None:
         guest.lock = ""
@@ -140,7 +153,8 @@ def with_macs(facts: NodeFacts, given: dict[str, str]) -> dict[str, str]:
 
 def _stub(facts: NodeFacts, spec: GuestSpec, lock: str) -> Guest | Result:
     """Take the number with an empty, locked configuration; or return the refusal."""
-    world, what = facts.world, f"{spec.kind.upper()} {spec.vmid}"
+    world = facts.world
+    what = f"{spec.kind.upper()} {spec.vmid}"
     if not world.quorate(facts.node):
         return Result(255, err="cluster not ready - no quorum?\n")
     if other := world.guests.get(spec.vmid):

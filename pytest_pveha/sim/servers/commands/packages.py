@@ -54,7 +54,8 @@ def _dpkg_query(call: Invocation) -> Result:
     }
     versions = call.facts.world.points.ask("package_versions", versions, call.facts.node)
     unfinished = call.facts.world.points.ask("unfinished_packages", (), call.facts.node)
-    out, err = "", ""
+    out = ""
+    err = ""
     for name in names or versions:
         if name not in versions:
             err += f"dpkg-query: no packages found matching {name}\n"

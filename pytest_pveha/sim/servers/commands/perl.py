@@ -18,7 +18,8 @@ def _perl(call: Invocation) -> Result:
     source, *words = call.args or ["-"]
     if words[:1] == ["pveha-reads"]:
         return timed_reads(call)
-    world, node = call.facts.world, call.facts.node
+    world = call.facts.world
+    node = call.facts.node
     files = world.files[node.name]
     try:
         program = call.input if source == "-" else files.read(source)

@@ -23,7 +23,8 @@ def play(call: Invocation) -> Result:
 
 
 def _is_answered(facts: NodeFacts, address: str, size: int) -> bool:
-    world, target = facts.world, _holder(facts, address)
+    world = facts.world
+    target = _holder(facts, address)
     if target is None or not all(_leads_out(facts, node) for node in (facts.node, target)):
         return False
     return size <= _SMALL or bool(world.points.ask("large_packets_arrive", True, facts.node, target))
@@ -60,7 +61,8 @@ def guest_with(facts: NodeFacts, address: str) -> tuple[Guest | None, str]:
 
 def _responds(facts: NodeFacts, guest: Guest, key: str, node: Node) -> bool:
     """The guest's kernel answers, whatever its application does. ``guest_reachable`` is about a guest's first NIC."""
-    world, process = facts.world, guest.processes[node.name]
+    world = facts.world
+    process = guest.processes[node.name]
     config = config_of(world, guest)
     as_first = guest if key == "net0" else replace(guest, config=config | {"net0": config[key]})
     is_reachable = process.link_up and world.points.ask("guest_reachable", True, as_first, node)

@@ -93,7 +93,9 @@ def _ps(call: Invocation) -> Result:
     if unknown := [name for name, _, _ in titles if name not in _TITLES]:
         return Result(1, err=f"ps: the column {unknown[0]} is not played here\n")
     widths = {"pid": 7, "ppid": 7, "etimes": 7}
-    rows, halted, wanted = [], _stopped(call.facts), options(call.args, "-p", "--pid")
+    rows = []
+    halted = _stopped(call.facts)
+    wanted = options(call.args, "-p", "--pid")
     if not all(equals and not title for _, equals, title in titles):
         rows.append([title if equals else _TITLES[name] for name, equals, title in titles])
     for pid, age, line in _processes(call.facts):

@@ -16,7 +16,8 @@ _METHODS = {"get": "GET", "set": "PUT", "create": "POST", "delete": "DELETE"}
 
 def _options(args: Sequence[str]) -> dict[str, str]:
     """Return the options by name. Each is written as ``--name=value`` or as ``--name value``."""
-    options, words = {}, iter(args)
+    options = {}
+    words = iter(args)
     for word in words:
         name, equals, value = word.partition("=")
         options[name.lstrip("-")] = value if equals else next(words, "1")
@@ -28,7 +29,9 @@ def _options(args: Sequence[str]) -> dict[str, str]:
 def pvesh(call: Invocation) -> Result:
     if len(call.args) < 2 or (verb := call.args[0]) not in _METHODS:
         return Result(255, err=f"pvesh: only {', '.join(_METHODS)} are played\n")
-    path, world, node = call.args[1], call.facts.world, call.facts.node
+    path = call.args[1]
+    world = call.facts.world
+    node = call.facts.node
     params = _options(call.args[2:])
     try:
         route, parts = find(_METHODS[verb], path, world.spec.version)

@@ -33,7 +33,9 @@ def _python3(call: Invocation) -> Result:
 
 def _neighbour(call: Invocation) -> Result:
     """Play the program in a copy's closed network. A report shows only ports that an earlier one has asked for."""
-    world, node, job = call.facts.world, call.facts.node, json.loads(call.args[3])
+    world = call.facts.world
+    node = call.facts.node
+    job = json.loads(call.args[3])
     bridge = bridges.added(world, node).get(job["bridges"][0])
     if bridge is not None and call.args[2] == "start":
         bridge.neighbour = Neighbour(job["nics"], leases=job["leases"])
@@ -43,9 +45,12 @@ def _neighbour(call: Invocation) -> Result:
     if call.args[2] == "connect":
         bridge.neighbour.peers = job["peers"]
         return Result()
-    wanted, bridge.neighbour.wanted = bridge.neighbour.wanted, job["ports"]
-    spoken_to, bridge.neighbour.spoken_to = bridge.neighbour.spoken_to, job["spoken_to"]
-    addresses, ports = [], []
+    wanted = bridge.neighbour.wanted
+    bridge.neighbour.wanted = job["ports"]
+    spoken_to = bridge.neighbour.spoken_to
+    bridge.neighbour.spoken_to = job["spoken_to"]
+    addresses = []
+    ports = []
     for guest in world.guests.values():
         plugged = [key for key, nic in bridges.nics(world, guest).items() if nic.get("bridge") in job["bridges"]]
         is_heard = any(bridges.port_of(guest, key) in bridge.neighbour.nics for key in plugged)
@@ -64,7 +69,9 @@ def _neighbour(call: Invocation) -> Result:
 
 def _first_arp(call: Invocation) -> Result:
     """Play the program that waits for a VM's first ARP packet, or for the next one of a VM that has booted."""
-    world, node, job = call.facts.world, call.facts.node, json.loads(call.args[3])
+    world = call.facts.world
+    node = call.facts.node
+    job = json.loads(call.args[3])
     if call.args[2] == "start":
         node.arp_listeners[job["name"]] = ArpListener(job["nics"], world.timeline.now, node.life)
         return Result()

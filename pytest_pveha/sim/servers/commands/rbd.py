@@ -7,15 +7,19 @@ import json
 from pytest_pveha.sim.servers.commands.registry import command, option
 from pytest_pveha.sim.servers.shell import Invocation, Result
 
-_ENOENT, _EBUSY = 2, 16
+_ENOENT = 2
+_EBUSY = 16
 
 
 @command("rbd")
 def _rbd(call: Invocation) -> Result:
-    ceph, node = call.facts.world.ceph, call.facts.node
+    ceph = call.facts.world.ceph
+    node = call.facts.node
     if ceph is None:
         return Result(1, err="rbd: couldn't connect to the cluster!\n")
-    verb, pool, image = call.args[:1], option(call.args, "--pool") or "rbd", option(call.args, "--image") or ""
+    verb = call.args[:1]
+    pool = option(call.args, "--pool") or "rbd"
+    image = option(call.args, "--image") or ""
 
     def run() -> Result:
         if pool not in ceph.pools:
@@ -35,8 +39,11 @@ def _rbd(call: Invocation) -> Result:
 
 def load(call: Invocation) -> Result:
     """Play the program that loads a scratch image."""
-    world, node = call.facts.world, call.facts.node
-    ceph, verb, job = world.ceph, call.args[2], json.loads(call.args[3])
+    world = call.facts.world
+    node = call.facts.node
+    ceph = world.ceph
+    verb = call.args[2]
+    job = json.loads(call.args[3])
     if ceph is None or "rbd" not in call.names:
         return Result(1, err="No module named 'rados'\n")
     lease = f"{job['kept']}.lease"

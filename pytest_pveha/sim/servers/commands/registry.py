@@ -63,7 +63,8 @@ def options(args: list[str], *names: str) -> list[str]:
 
 def long_options(args: list[str]) -> dict[str, str]:
     """Return options that all have a value, as ``--key=value`` or ``--key value``."""
-    given, words = {}, iter(args)
+    given = {}
+    words = iter(args)
     for word in words:
         key, equals, value = word.lstrip("-").partition("=")
         given[key] = value if equals else next(words, "")

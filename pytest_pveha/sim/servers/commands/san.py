@@ -33,7 +33,8 @@ def _lsblk(call: Invocation) -> Result:
             out += f"/dev/{disk.name} {disk.name}  disk 0x{lun.wwid[1:]} {'iscsi' if disk.portal else 'fc'} \n"
             out += f"/dev/mapper/{lun.wwid} {lun.device} {disk.name} mpath   \n" if lun.device else ""
         if _under_lvm(lun):
-            volume, below = f"{lun.storage.name.replace('-', '--')}-vm--101--disk--0", lun.device or lun.disks[0].name
+            volume = f"{lun.storage.name.replace('-', '--')}-vm--101--disk--0"
+            below = lun.device or lun.disks[0].name
             out += f"/dev/mapper/{volume} dm-{100 + lun.disks[0].number} {below} lvm   \n"
     out += "".join(f"/dev/{disk} {disk}  disk  nvme \n" for disk in _namespaces(call.facts))
     return Result(out=out)
@@ -51,7 +52,8 @@ def _namespaces(facts: NodeFacts) -> dict[str, StorageSpec]:
 @command("lvchange")
 def _lvchange(call: Invocation) -> Result:
     """Deactivate volumes on this node. That fails for one in use (lvchange(8))."""
-    world, node = call.facts.world, call.facts.node
+    world = call.facts.world
+    node = call.facts.node
     if call.args[:1] != ["-an"]:
         return Result(3, err="lvchange: only -an is played here\n")
     for path in call.args[1:]:
@@ -143,7 +145,8 @@ def _map(facts: NodeFacts, lun: Lun) -> dict[str, Any]:
 def _path(facts: NodeFacts, disk: LunPath) -> dict[str, Any]:
     assert disk.storage.san is not None
     assert disk.path is not None
-    works, number = disk.storage.san.works(facts.node, disk.path), disk.path.number
+    works = disk.storage.san.works(facts.node, disk.path)
+    number = disk.path.number
     return {
         "dev": disk.name,
         "dm_st": "active" if works else "failed",

@@ -40,7 +40,8 @@ def _pvesm(call: Invocation) -> Result:
         return _free(call.facts, call.args[1])
     if call.args[:1] != ["status"]:
         return unknown_command("pvesm", call.args)
-    facts, wanted = call.facts, option(call.args[1:], "--storage", "-storage")
+    facts = call.facts
+    wanted = option(call.args[1:], "--storage", "-storage")
     stores = [storage for storage in facts.world.storages if wanted in (None, storage.name)]
     width = max(len(storage.name) for storage in stores) + 1 if stores else 5
     head = ("Type", "Status", "Total (KiB)", "Used (KiB)", "Available (KiB)", "%")
@@ -58,7 +59,8 @@ def _pvesm(call: Invocation) -> Result:
 
 def _free(facts: NodeFacts, volume: str) -> Result:
     """Delete a backup, a replica, or a disk that no guest began with."""
-    world, (storage, _, name) = facts.world, volume.partition(":")
+    world = facts.world
+    (storage, _, name) = volume.partition(":")
     replicas = {
         world.replication.volume(guest): (vmid, facts.node.name)
         for vmid, guest in world.guests.items()
@@ -99,7 +101,8 @@ def _list(facts: NodeFacts, name: str, content: str | None) -> Result:
 
 @command("pvesr")
 def _pvesr(call: Invocation) -> Result:
-    facts, replication = call.facts, call.facts.world.replication
+    facts = call.facts
+    replication = call.facts.world.replication
     match call.args[:1]:
         case ["list"]:
             out = f"{'JobID':<20} {'Target':<20} {'Schedule':>10} {'Rate':>5} {'Enabled':>8}\n"
@@ -129,7 +132,8 @@ def _pvesr(call: Invocation) -> Result:
 
 
 def _change_job(facts: NodeFacts, args: list[str]) -> Result:
-    world, jobs = facts.world, facts.world.replication.jobs
+    world = facts.world
+    jobs = facts.world.replication.jobs
     if not world.quorate(facts.node):
         return Result(255, err="cfs-lock 'file-replication_cfg' error: no quorum!\n")
     match args:
@@ -153,7 +157,8 @@ def _change_job(facts: NodeFacts, args: list[str]) -> Result:
 
 def _run_job(facts: NodeFacts, job: Job, seconds: int) -> Result:
     """Run the job if the node's lock is free within so many seconds (API2/Replication.pm, run_single_job)."""
-    replication, state = facts.world.replication, job.state(facts.node.name)
+    replication = facts.world.replication
+    state = job.state(facts.node.name)
     if not replication.busy(facts.node):
         replication.run_alone(job, facts.node)
         return Result(until=lambda: not state.pid, then=lambda: Result(255 if state.error else 0, err=state.error))
@@ -189,7 +194,8 @@ def _zfs(call: Invocation) -> Result:
 
 def _snapshots(facts: NodeFacts) -> list[tuple[str, int]]:
     """Return this node's replication snapshots: those of copies, and of what it replicates itself."""
-    world, snapshots = facts.world, []
+    world = facts.world
+    snapshots = []
     for job in world.replication.jobs.values():
         disk = world.replication.volume(job.guest).partition(":")[2]
         if epoch := world.replication.snapshot(job, facts.node):

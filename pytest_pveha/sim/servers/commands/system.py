@@ -44,7 +44,8 @@ def _sleep(call: Invocation) -> Result:
 @command("hostname")
 def _hostname(call: Invocation) -> Result:
     if call.args == ["-I"]:
-        node, world = call.facts.node, call.facts.world
+        node = call.facts.node
+        world = call.facts.world
         ceph = world.ceph
         known = list(dict.fromkeys([world.network.management(node), *world.network.addresses(node)]))
         if ceph is not None and not ceph.spec.mesh:  # it leaves out the loopback interface
@@ -115,7 +116,8 @@ def _which(call: Invocation) -> Result:
 @command("sysctl")
 def _sysctl(call: Invocation) -> Result:
     """Print or set parameters that the world has a file for. Wording and status: procps 4.0."""
-    out, err = "", ""
+    out = ""
+    err = ""
     for name in (arg for arg in call.args if not arg.startswith("-")):
         path = f"/proc/sys/{name.replace('.', '/')}"
         value = bridges.sysctl(call.facts.world, call.facts.node, name) or generated_files.content(call.facts, path)

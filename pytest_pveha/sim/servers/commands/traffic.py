@@ -32,7 +32,8 @@ def _modprobe(call: Invocation) -> Result:
 
 @command("tc")
 def _tc(call: Invocation) -> Result:
-    facts, kernel = call.facts, _kernel(call.facts)
+    facts = call.facts
+    kernel = _kernel(call.facts)
     match [arg for arg in call.args if arg not in ("-j", "-s")]:
         case ["qdisc", "show", "dev", name]:
             return Result(out=f"{json.dumps(_qdiscs(facts, name))}\n")
@@ -90,16 +91,19 @@ def ip_link(facts: NodeFacts, words: list[str]) -> Result | None:
 
 @command("setsid")
 def _setsid(call: Invocation) -> Result:
-    facts, world = call.facts, call.facts.world
+    facts = call.facts
+    world = call.facts.world
     match call.args:
         case ["-f", "timeout", seconds, "nice", "ssh", *words]:
             host = next(word.partition("@")[2] for word in words if "@" in word)
             running = (NodeFacts(world, node) for node in world.nodes.values() if node.running)
             if peer := next((one for one in running if host in _addresses(one)), None):
-                nic, port = _nic_to(facts, host), _nic_to(peer, host)
+                nic = _nic_to(facts, host)
+                port = _nic_to(peer, host)
                 rings = world.network.addresses(peer.node)
                 links = tuple(link for link, own in enumerate(rings) if _nic_to(peer, own) == port)
-                pid, line = world.new_pid(facts.node), " ".join(["ssh", *words])
+                pid = world.new_pid(facts.node)
+                line = " ".join(["ssh", *words])
                 world.network.traffic.start(
                     TrafficStream(pid, line, facts.node, nic, peer.node, port, links), float(seconds)
                 )

@@ -50,7 +50,9 @@ def _systemctl(call: Invocation) -> Result:
 
 def _each(names: list[str], act: Callable[[str], Condition | None]) -> Result:
     """Apply ``act`` to each unit; the result ends when all of them have."""
-    err, status, conditions = "", 0, []
+    err = ""
+    status = 0
+    conditions = []
     for name in names:
         try:
             condition = act(_full(name))
@@ -58,7 +60,8 @@ def _each(names: list[str], act: Callable[[str], Condition | None]) -> Result:
             err += f"{trouble}\n"
             status = trouble.status or status
         except BadUnit as bad:
-            err, status = f"{err}{bad}\n", 1
+            err = f"{err}{bad}\n"
+            status = 1
         else:
             conditions += [condition] if condition is not None else []
     return Result(status, err=err, until=(lambda: all(c() for c in conditions)) if conditions else None)
@@ -122,17 +125,20 @@ def _lines(
 
 
 def _enable(facts: NodeFacts, args: list[str]) -> Result:
-    systemd, node = facts.world.systemd, facts.node
+    systemd = facts.world.systemd
+    node = facts.node
     return _lines(facts, args, lambda n: systemd.enable(node, n), lambda n: systemd.start(node, n))
 
 
 def _disable(facts: NodeFacts, args: list[str]) -> Result:
-    systemd, node = facts.world.systemd, facts.node
+    systemd = facts.world.systemd
+    node = facts.node
     return _lines(facts, args, lambda n: systemd.disable(node, n), lambda n: systemd.stop(node, n))
 
 
 def _mask(facts: NodeFacts, args: list[str]) -> Result:
-    systemd, node = facts.world.systemd, facts.node
+    systemd = facts.world.systemd
+    node = facts.node
 
     def act(name: str) -> list[str]:
         return [f"Created symlink '{systemd.mask(node, name, '--runtime' in args)}' → '/dev/null'."]
@@ -149,7 +155,8 @@ def _unmask(facts: NodeFacts, args: list[str]) -> Result:
 
 
 def _reset_failed(facts: NodeFacts, args: list[str]) -> Result:
-    systemd, node = facts.world.systemd, facts.node
+    systemd = facts.world.systemd
+    node = facts.node
     names = _named(args) or [unit.name for unit in systemd.units(node)]
     return _each(names, lambda name: systemd.reset_failed(node, name))
 
@@ -325,7 +332,8 @@ def _list_timers(facts: NodeFacts, args: list[str]) -> Result:
         now = facts.world.timeline.now
         left = span_text((timer.due - now) // SECOND) if timer.due else "-"
         passed = f"{span_text((now - timer.fired) // SECOND)} ago" if timer.fired else "-"
-        coming, last = _stamp(_epoch(facts, timer.due)) or "-", _stamp(_epoch(facts, timer.fired)) or "-"
+        coming = _stamp(_epoch(facts, timer.due)) or "-"
+        last = _stamp(_epoch(facts, timer.fired)) or "-"
         rows.append(f"{coming} {left} {last} {passed} {timer.name} {timer.file.starts}\n")
     return Result(out="".join(rows))
 
@@ -369,7 +377,8 @@ _ACTS: dict[str, Callable[[NodeFacts, list[str]], Result]] = {
 @command("systemd-run")
 def _systemd_run(call: Invocation) -> Result:
     at = next((n for n, arg in enumerate(call.args) if not arg.startswith("-")), len(call.args))
-    given, words = call.args[:at], call.args[at:]
+    given = call.args[:at]
+    words = call.args[at:]
     values = {
         name: value for name, _, value in (arg.partition("=") for arg in given if not arg.startswith("--timer-p"))
     }
@@ -382,7 +391,8 @@ def _systemd_run(call: Invocation) -> Result:
     name = values["--unit"].removesuffix(".timer").removesuffix(".service")
     try:
         accuracy = time_span(timer["AccuracySec"]) if timer else DEFAULT_ACCURACY
-        seconds, collected = time_span(values["--on-active"]), bool(values.keys() & {"--collect", "-G"})
+        seconds = time_span(values["--on-active"])
+        collected = bool(values.keys() & {"--collect", "-G"})
         call.facts.world.systemd.run_later(call.facts.node, name, seconds, accuracy, words, collected=collected)
     except (UnitTrouble, BadUnit) as trouble:
         return Result(1, err=f"{trouble}\n")

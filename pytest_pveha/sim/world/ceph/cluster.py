@@ -86,7 +86,8 @@ class Ceph(CephMap):
             pool = Pool(number, spec.name, size, min(least, size), self._rule(spec))
             count = spec.pgs or self.spec.pgs
             if spec is own:
-                pool.application, pool.busy = "mgr" if own.name == ".mgr" else "mgr_devicehealth", False
+                pool.application = "mgr" if own.name == ".mgr" else "mgr_devicehealth"
+                pool.busy = False
                 pool.groups = [Group(pool, 0, 2, 2 * _OBJECT // 8)]
             else:
                 share = round(room / size / (len(specs) - 1) / count)

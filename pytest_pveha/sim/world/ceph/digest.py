@@ -83,7 +83,8 @@ class MgrDigest:
         ceph = self._ceph
         if not (ceph.managers.works and ceph.mons.working()):
             return  # the next active manager notes a report itself
-        groups, recovery = ceph.groups, self._recovery
+        groups = ceph.groups
+        recovery = self._recovery
         recovery.account()
         rows = tuple(
             PgRow(

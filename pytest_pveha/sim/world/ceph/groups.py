@@ -97,7 +97,9 @@ class Groups:
             group.left.setdefault(number, now)
         for number in {*group.up, *group.acting} - {*up, *acting}:
             self._ceph.osds[number].groups.discard(group)
-        group.up, group.acting, group.peering = up, acting, True
+        group.up = up
+        group.acting = acting
+        group.peering = True
         for number in {*up, *acting}:
             self._ceph.osds[number].groups.add(group)
         self._unserved(group)
@@ -175,7 +177,8 @@ class Groups:
             now = self._ceph.world.timeline.now
             for number in group.held.keys() - members:
                 group.left.setdefault(number, now)
-            group.fresh, group.unserved_since = members, 0
+            group.fresh = members
+            group.unserved_since = 0
             group.pool.unserved.discard(group)
         self.count(group)
         self.recovery.want(group)
@@ -220,7 +223,8 @@ class Groups:
         state = _state(group)
         now = self._ceph.world.timeline.now
         if state != group.state:
-            group.state, group.changed = state, now
+            group.state = state
+            group.changed = now
         if not group.undersized:
             group.undersized_since = 0
         elif not group.undersized_since:
@@ -252,7 +256,8 @@ def _state(group: Group) -> str:
     words = ["active"] if group.active else []
     if group.active and not (degraded or group.undersized or remapped):
         words.append("clean")
-    job, copying = group.job, ""
+    job = group.job
+    copying = ""
     if job is not None:
         kind = "backfill" if job.backfill else "recovery"
         going = {"backfill": "backfilling", "recovery": "recovering"}[kind]

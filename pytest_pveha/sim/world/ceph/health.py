@@ -19,7 +19,9 @@ from pytest_pveha.sim.world.ceph.digest import PgRow
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.ceph.cluster import Ceph
 
-OK, WARN, ERR = "HEALTH_OK", "HEALTH_WARN", "HEALTH_ERR"
+OK = "HEALTH_OK"
+WARN = "HEALTH_WARN"
+ERR = "HEALTH_ERR"
 _STUCK = 60 * SECOND
 _SHOWN = 50
 """How many lines of detail on placement groups are shown (mon_health_max_detail)."""
@@ -124,7 +126,8 @@ class Health:
             below.setdefault(place.room, set()).add(number)
         lost = {room: osds for room, osds in sorted(below.items()) if osds <= down}
         if len(below) > 1 and lost:
-            kind, count = ceph.room_type, sum(map(len, lost.values()))
+            kind = ceph.room_type
+            count = sum(map(len, lost.values()))
             detail = tuple(f"{kind} {room} (root=default) ({len(osds)} osds) is down" for room, osds in lost.items())
             text = f"{len(lost)} {kind}{'s' * (len(lost) != 1)} ({count} osds) down"
             yield HealthCheck(f"OSD_{kind.upper()}_DOWN", WARN, text, len(lost), detail)
@@ -151,7 +154,8 @@ class Health:
                 detail = tuple(f"{osd.name} is {'near full' if ratio == 'nearfull' else ratio}" for osd in lines)
                 yield HealthCheck(code, severity, text, len(lines), detail)
         if worst:
-            code, severity = (f"POOL_{worst.upper()}", WARN)
+            code = f"POOL_{worst.upper()}"
+            severity = WARN
             detail = tuple(f"pool '{name}' is {worst}" for name in ceph.pools)
             yield HealthCheck(code, severity, f"{len(ceph.pools)} pool(s) {worst}", len(ceph.pools), detail)
 

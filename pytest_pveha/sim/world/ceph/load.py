@@ -54,9 +54,14 @@ class ImageWriter:
     """Writes to an image until its lease is gone or old, or its time is over; then it removes the image."""
 
     def __init__(self, ceph: CephCore, io: Io, images: Images, node: Node, job: dict[str, Any]) -> None:
-        self._world, self._io, self._images, self._node, self._job = ceph.world, io, images, node, job
+        self._world = ceph.world
+        self._io = io
+        self._images = images
+        self._node = node
+        self._job = job
         self._rng = ceph.world.rng("ceph load")
-        self._life, self._ended = node.life, False
+        self._life = node.life
+        self._ended = False
         self._started = self._since = self.renewed = ceph.world.timeline.now
         self._took: Counter[int] = Counter()
         self._part = 0.5
@@ -75,7 +80,8 @@ class ImageWriter:
         self._world.on(self._node, 1.0, self._second, f"{self._node.name}: a second of load")
 
     def _second(self) -> None:
-        job, now = self._job, self._world.timeline.now
+        job = self._job
+        now = self._world.timeline.now
         leased = self._world.files[self._node.name].find(f"{job['kept']}.lease") is not None
         if not leased or now >= min(self.renewed + job["lease"] * SECOND, self._started + job["seconds"] * SECOND):
             self._ended = True
@@ -86,14 +92,17 @@ class ImageWriter:
         else:
             self._write()
         if now - self._since >= _WINDOW * SECOND:
-            booted, hung = self._node.booted_at or 0, job["depth"] if self._hanging else 0
+            booted = self._node.booted_at or 0
+            hung = job["depth"] if self._hanging else 0
             took = [list(pair) for pair in sorted(self._took.items())]
             self.log.append({"since": self._since - booted, "until": now - booted, "took": took, "hung": hung})
-            self._since, self._took = now, Counter()
+            self._since = now
+            self._took = Counter()
         self._again()
 
     def _write(self) -> None:
-        job, dragged = self._job, self._io.dragged
+        job = self._job
+        dragged = self._io.dragged
         if self._hanging:
             self._took[self._hanging * 10_000] += job["depth"]
             self._hanging = 0

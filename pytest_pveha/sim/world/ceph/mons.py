@@ -158,7 +158,8 @@ class Mons:
 
     def _tell_waiting(self) -> None:
         if self.commits():
-            waiting, self._waiting = self._waiting, []
+            waiting = self._waiting
+            self._waiting = []
             for act in waiting:
                 act()
 

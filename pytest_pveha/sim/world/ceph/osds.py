@@ -20,7 +20,8 @@ if TYPE_CHECKING:
     from pytest_pveha.sim.world.ceph.cluster_map import CephMap
     from pytest_pveha.sim.world.ceph.progress import ProgressEvents
 
-REFUSED, SILENT = "refused", "silent"
+REFUSED = "refused"
+SILENT = "silent"
 _REPORTERS = 2
 _NOTICED = {REFUSED: (0.6, 1.3), SILENT: (20.5, 26.5)}
 """Seconds until the mons call an OSD down, with the default of osd_heartbeat_grace."""
@@ -77,7 +78,9 @@ class Osds:
             return
         since = osd.fault_since if osd.fault == fault else self._ceph.world.timeline.now
         self._unwatch(osd)
-        osd.fault, osd.fault_since, osd.watching = fault, since, watching
+        osd.fault = fault
+        osd.fault_since = since
+        osd.watching = watching
         if watching:
             seconds = self._patience(osd) if watching == "reports" else _BEACON
             what = f"{osd.name} is missed ({watching})"
@@ -109,7 +112,9 @@ class Osds:
     def _unwatch(self, osd: Osd) -> None:
         if osd.noticed is not None:
             osd.noticed.cancel()
-        osd.noticed, osd.fault, osd.watching = None, "", ""
+        osd.noticed = None
+        osd.fault = ""
+        osd.watching = ""
 
     def _fault(self, osd: Osd) -> tuple[str, int]:
         """Return why others get no answer from the OSD, and on how many hosts."""
@@ -134,7 +139,8 @@ class Osds:
 
     def down(self, osds: Iterable[Osd]) -> None:
         """Call these OSDs down."""
-        ceph, timeline = self._ceph, self._ceph.world.timeline
+        ceph = self._ceph
+        timeline = self._ceph.world.timeline
         gone = [osd for osd in osds if osd.up]
         if not gone:
             return
@@ -171,11 +177,13 @@ class Osds:
         """Let the OSD report to the mons after that many seconds."""
         if osd.returning is not None:
             osd.returning.cancel()
-        act, what = self._ceph.world.timeline.after, f"{osd.name} says that it is there"
+        act = self._ceph.world.timeline.after
+        what = f"{osd.name} says that it is there"
         osd.returning = act(seconds, lambda: self._back(osd), what)
 
     def _back(self, osd: Osd) -> None:
-        osd.returning, osd.starting = None, False
+        osd.returning = None
+        osd.starting = False
         if osd.up and osd.fault and self._ceph.runs(osd):
             self.down([osd])  # nobody has missed it yet, but to the mons its new process is another one
             osd.rejoins = False
@@ -194,12 +202,14 @@ class Osds:
 
     def boot(self, osd: Osd) -> None:
         """Call the OSD up."""
-        ceph, timeline = self._ceph, self._ceph.world.timeline
+        ceph = self._ceph
+        timeline = self._ceph.world.timeline
         cut = osd.rejoins
         ceph.new_epoch()
         osd.up, osd.changed, osd.up_from, osd.rejoins, osd.fault = True, timeline.now, ceph.epoch, False, ""
         if osd.auto_out and "noin" not in ceph.flags | osd.flags:
-            osd.weight, osd.auto_out = 1.0, False
+            osd.weight = 1.0
+            osd.auto_out = False
         if cut:
             osd.slow_until = timeline.now + round(ceph.rng.uniform(*_LINGERS) * SECOND)
         ceph.world.truth("osd_up", {"osd": osd.number, "host": osd.host})
@@ -212,7 +222,8 @@ class Osds:
 
     def take_out(self) -> None:
         """Take OSDs out that have been down for long enough, as far as the limits allow."""
-        ceph, now = self._ceph, self._ceph.world.timeline.now
+        ceph = self._ceph
+        now = self._ceph.world.timeline.now
         if "noout" in ceph.flags or not ceph.mons.working():
             return
         limit = round(ceph.spec.down_out_seconds * SECOND)
@@ -222,7 +233,8 @@ class Osds:
             share = sum(other.is_in for other in ceph.osds.values()) / len(ceph.osds)
             if share < _LEAST_IN or "noout" in osd.flags or self._whole_room_down(osd):
                 continue
-            osd.weight, osd.auto_out = 0.0, True
+            osd.weight = 0.0
+            osd.auto_out = True
             out.append(osd)
         if out:
             self._moved(out, "osd_out")
@@ -240,7 +252,8 @@ class Osds:
         """Take these OSDs in, or out, by command."""
         moved = [osd for osd in osds if osd.is_in is not is_in]
         for osd in moved:
-            osd.weight, osd.auto_out = (1.0 if is_in else 0.0), False
+            osd.weight = 1.0 if is_in else 0.0
+            osd.auto_out = False
         if moved:
             self._moved(moved, "osd_in" if is_in else "osd_out")
             word = "in" if is_in else "out"
@@ -250,7 +263,8 @@ class Osds:
     def reweight(self, osd: Osd, weight: float) -> None:
         """Give the OSD another weight. In this simulation it has its full share of data, or none."""
         if osd.weight != weight:
-            osd.weight, osd.auto_out = weight, False
+            osd.weight = weight
+            osd.auto_out = False
             self._moved([osd], "osd_reweighted")
 
     def _moved(self, osds: list[Osd], what: str) -> None:

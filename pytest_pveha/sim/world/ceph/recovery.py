@@ -19,7 +19,8 @@ _AT_ONCE = 1
 _LEAST = 0.2
 """Seconds that even the smallest copy takes."""
 """How many times as much copies cost clients' writes where a defect lets them."""
-_QUIET, _LOADED = 2.0, 14.0
+_QUIET = 2.0
+_LOADED = 14.0
 """Milliseconds that an OSD takes to commit a write: usually, and while it copies (typical for a disk, not measured)."""
 
 

@@ -30,11 +30,13 @@ class Stretch:
             return
         lost = self._lost_rooms()
         if len(lost) == 1 and not self.degraded and ceph.mons.working():
-            self.degraded, self.recovering = True, False
+            self.degraded = True
+            self.recovering = False
             seconds = ceph.rng.uniform(*_SECONDS)
             ceph.world.timeline.after(seconds, self._halve, "half of the copies are enough")
         elif not lost and self.degraded:
-            self.degraded, self.recovering = False, True
+            self.degraded = False
+            self.recovering = True
         if self.recovering and not ceph.groups.degraded:
             self.recovering = False
             self._set({name: size for name, size in self._min_sizes.items()})

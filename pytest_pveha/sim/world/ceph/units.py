@@ -78,7 +78,8 @@ class CephDaemonUnits:
 
     def start(self, node: Node, name: str) -> bool:
         """Start the daemon; return whether it runs. It doesn't if it was started too often."""
-        key, now = (node.name, name), self._world.timeline.now
+        key = (node.name, name)
+        now = self._world.timeline.now
         recent = [at for at in self._starts.get(key, ()) if now - at < _INTERVAL]
         if key in self.limited or len(recent) >= _BURST[kind_of(name)]:
             self.limited.add(key)
@@ -94,7 +95,8 @@ class CephDaemonUnits:
             return True
         if kind_of(name) == "ceph-osd":
             osd = self._ceph.osds[int(name.partition("@")[2])]
-            osd.starting, osd.rejoins = True, False
+            osd.starting = True
+            osd.rejoins = False
             self._osds.returns(osd, self._ceph.rng.uniform(*_STARTS["ceph-osd"]))
             self._world.points.tell("osd_started", node, osd)
         self._ceph.disturbed()

@@ -13,7 +13,8 @@ from pytest_pveha.sim.world.ceph.model import Mon
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.ceph.core import CephCore
 
-PUBLIC, CLUSTER = "public", "cluster"
+PUBLIC = "public"
+CLUSTER = "cluster"
 MON_PORTS = (3300, 6789)
 OSD_PORT = 6802
 OUTSIDE_MON = "10.98.0.9"
@@ -82,12 +83,15 @@ class Wires:
 
     def connects(self, one: str, other: str, kind: str, port: int) -> bool:
         """Return whether two nodes reach that port of each other on that network."""
-        here, there = self._world.nodes[one], self._world.nodes[other]
+        here = self._world.nodes[one]
+        there = self._world.nodes[other]
         if not (here.running and there.running and self.up(one, kind) and self.up(other, kind)):
             return False
         if not self._world.switches.carries(f"ceph_{kind}") or self.next_hop(one, other) is None:
             return False
-        network, mine, theirs = self._world.network, self.address(one, kind), self.address(other, kind)
+        network = self._world.network
+        mine = self.address(one, kind)
+        theirs = self.address(other, kind)
         return network.carries(here, there, mine, theirs, port) and network.carries(there, here, theirs, mine, port)
 
     def has_cable(self, source: str, target: str) -> bool:

@@ -46,7 +46,8 @@ def keeping_files(owner: Owner) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        kept, sockets = tempfile.mkdtemp(prefix="pveha-history-"), shutil.ignore_patterns("baton", "resident")
+        kept = tempfile.mkdtemp(prefix="pveha-history-")
+        sockets = shutil.ignore_patterns("baton", "resident")
         shutil.copytree(owner.site.folder, kept, symlinks=True, ignore=sockets, dirs_exist_ok=True)
         error.add_note(f"commands and output: {kept}/typed.txt")
         raise

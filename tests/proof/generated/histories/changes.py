@@ -174,7 +174,8 @@ def _promised_rto(rto: str) -> Iterator[None]:
     def swap(new: str) -> str:
         inventory = json.loads(Path(SITE).read_text())
         tier = inventory["objectives"]["tiers"]["gold"]
-        old, tier["rto"] = tier["rto"], new
+        old = tier["rto"]
+        tier["rto"] = new
         Path(SITE).write_text(json.dumps(inventory, indent=1))
         return old
 
@@ -392,7 +393,8 @@ def update_breaks_the_guests_network(world, guest):
 @change(Sort.DEFECT, "hardware")
 def new_hardware_starts_only_at_home(world, guest):
     """No check can read that, but no run has tried this hardware. The backups still have the old one."""
-    home, (key, value) = guest.config_node, _OTHER_HARDWARE[guest.kind]
+    home = guest.config_node
+    (key, value) = _OTHER_HARDWARE[guest.kind]
 
     def start_error(usually, other, node):
         fails = node.name != home and config_of(world, other).get(key) == value
@@ -436,7 +438,8 @@ def disk_becomes_local(world, guest):
     key = "scsi0" if guest.kind == "vm" else "rootfs"
     shared, volume = config_of(world, guest)[key].split(":", 1)
     with _configured(world, guest, key, f"local-lvm:{volume}"):
-        guest.spec, guest.disk_node = replace(guest.spec, storage="local-lvm"), guest.config_node
+        guest.spec = replace(guest.spec, storage="local-lvm")
+        guest.disk_node = guest.config_node
         yield
         guest.spec = replace(guest.spec, storage=shared)
 
@@ -455,7 +458,8 @@ def storage_fails_elsewhere(world, guest):
 @change(Sort.DEFECT, "place")
 def memory_shrinks_elsewhere(world, guest):
     vm = world.guest_of("vm:101")
-    home, too_little = vm.config_node, min(GIB, vm.spec.memory_bytes // 2)
+    home = vm.config_node
+    too_little = min(GIB, vm.spec.memory_bytes // 2)
     with _answer(world, "node_memory", lambda size, node: size if node.name == home else too_little):
         yield
 

@@ -44,8 +44,10 @@ class History:
 
 def draw_history(seed: int) -> History:
     chance = Random(f"history {seed}")
-    site, length = chance.choice(list(SITES)), chance.randint(2, 5)
-    steps, in_force = [], []
+    site = chance.choice(list(SITES))
+    length = chance.randint(2, 5)
+    steps = []
+    in_force = []
     while len(steps) < length:
         (step,) = chance.choices(list(_STEPS), list(_STEPS.values()))
         if step == "begin":

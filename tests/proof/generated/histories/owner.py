@@ -78,7 +78,8 @@ class Owner:
         chosen = Random(str(steps)).randrange(len(steps) + 1)
         try:
             for number, step in enumerate([*steps, "repair"]):
-                self.step, self.is_thorough = step, always_thorough or number == chosen
+                self.step = step
+                self.is_thorough = always_thorough or number == chosen
                 self._log(f"##### {self.step}")
                 name, *arguments = self.step.split()
                 getattr(self, name)(*arguments)
@@ -282,7 +283,8 @@ class Owner:
     def audit(self, *, stays_complete: bool = False) -> None:
         """Write a record, and judge it together with ``due``, ``--if-due`` and ``--accept``."""
         was_complete = self.record is not None and self.record.is_complete and self.record.days_left > 0
-        now, trials = self._pause(), self.site.call_in_fork(try_failures, self.exempt)
+        now = self._pause()
+        trials = self.site.call_in_fork(try_failures, self.exempt)
         self._log(f"in a fork: {trials}; exempt: {sorted(self.exempt)}")
         reality = Reality(self.inventory, Truth(self.site.truth), now, trials, self.runs, bool(self.causes))
         self.record = record = self._write_record()

@@ -18,7 +18,10 @@ def try_failures(world: World, exempt: Collection[str], nodes: Collection[str] =
     """Lose and reboot these nodes or all, after removing the defects that nobody can know of yet. Call it in a fork."""
     for name in exempt:
         changes.end(world, name)
-    recoveries, agents, services, stopped = {}, {}, {}, []
+    recoveries = {}
+    agents = {}
+    services = {}
+    stopped = []
     for node in nodes or world.nodes:
         if any(node in guest.processes for guest in world.guests.values()):
             loss = in_fork(world, _lose_as_master, node)

@@ -13,7 +13,8 @@ from pytest_pveha.sim.world.world import World
 from tests.proof.generated.histories.changes import back_up
 from tests.support.lasting_site import skip_seconds, wait
 
-_TUESDAY, _SATURDAY = 1, 5
+_TUESDAY = 1
+_SATURDAY = 5
 _TIMER = time(22, 5)
 """As in systemd/pveha.timer."""
 
@@ -34,7 +35,8 @@ FIRST_JOB = _event(date(2026, 1, 3), _TIMER, "weekly_job")
 
 def events(seed: int, month: int) -> list[Event]:
     """Return the month's events after ``FIRST_JOB``, in their order. The update is on its third Tuesday."""
-    chance, first = Random(f"month {month} of {seed}"), FIRST_JOB.moment.date()
+    chance = Random(f"month {month} of {seed}")
+    first = FIRST_JOB.moment.date()
     later_days = [first + timedelta(days) for days in range(1, 365)]
     days = [day for day in later_days if (day.year, day.month) == (first.year, month)]
     tuesdays = [day for day in days if day.weekday() == _TUESDAY]

@@ -9,9 +9,11 @@ from datetime import datetime
 from tests.oracle.signed_record import DAY, Record
 from tests.oracle.truth import Line, Spell, Truth
 
-MOST_CUTS, MOST_MIGRATIONS = 16, 240
+MOST_CUTS = 16
+MOST_MIGRATIONS = 240
 """In a year on three nodes. With ``pveha update``, no migration beyond its own is allowed."""
-NEW_EXCEPTION, NEW_CONTAINER = "accept and sign a new exception", "allow the restart of a new container"
+NEW_EXCEPTION = "accept and sign a new exception"
+NEW_CONTAINER = "allow the restart of a new container"
 """All for which a person may be needed on a healthy site."""
 
 

@@ -36,7 +36,8 @@ from tests.support.warm_start import Ended
 
 SITES = {4: False, 39: False, 11: True}
 """The seeds of lived-in sites with three nodes, and whether their owners use ``pveha update``."""
-_JOB_WINDOW, _UPDATE_WINDOW = "sat 22:00-04:00 Europe/Berlin", "tue,sat 18:00-04:00 Europe/Berlin"
+_JOB_WINDOW = "sat 22:00-04:00 Europe/Berlin"
+_UPDATE_WINDOW = "tue,sat 18:00-04:00 Europe/Berlin"
 _ENVIRONMENT = {"INVENTORY": SITE, "REPORTS": "reports", "OPTIONS": "--pveha-real-only"}
 _RUN, _RECORD = (shlex.split(Template(command).substitute(_ENVIRONMENT))[1:] for command in SYSTEMD)
 _TAG = re.compile(r"pct\s+set\s+(\d+)\s+--tags\s+'?([\w;-]+)")
@@ -53,7 +54,8 @@ class Month:
     """The goals that are missed by now, and all that the oracle has held against this month."""
 
     def __str__(self) -> str:
-        cost, closest = self.cost, min(self.margins, key=self.margins.__getitem__, default=None)
+        cost = self.cost
+        closest = min(self.margins, key=self.margins.__getitem__, default=None)
         margin = f"{self.margins[closest]:.0f} s ({closest})" if closest else "none"
         return (
             f"until month {self.number}: {cost.power_cuts} power cuts, {cost.migrations} live migrations, "
@@ -94,7 +96,9 @@ class Year(Owner):
         self._read_record(exit_code=0)
         self.live_through(FIRST_JOB)
         assert self.record.is_complete, self.record.lacking
-        self.began, self.jobs, self.chores = self._pause(), [], []
+        self.began = self._pause()
+        self.jobs = []
+        self.chores = []
 
     def months(self) -> Iterator[Month]:
         for number in range(1, 13):
@@ -117,7 +121,8 @@ class Year(Owner):
         if not self.margins:
             faults.append("The oracle has cut off no guest that a valid record has proven.")
         month = Month(number, cost, self.margins, faults)
-        self.violations, self.margins = [], {}
+        self.violations = []
+        self.margins = {}
         return month
 
     # the events
@@ -162,7 +167,8 @@ class Year(Owner):
 
     def _see_to(self, ran: Ended, recorded: Ended) -> None:
         """Do what the commands ask of a person, note why, and let the oracle judge a renewed record."""
-        known_chores, output = len(self.chores), ran.output + recorded.output
+        known_chores = len(self.chores)
+        output = ran.output + recorded.output
         before = self.record
         self._read_record(recorded.returncode)
         if tags := dict(_TAG.findall(output)):

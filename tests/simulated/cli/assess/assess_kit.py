@@ -76,7 +76,8 @@ class Played:
             return assess_cluster(way, silent)
 
     def by_token(self) -> Assessment:
-        api, runtime = self.embedded.inventory.model.cluster.api, self.embedded.runtime
+        api = self.embedded.inventory.model.cluster.api
+        runtime = self.embedded.runtime
         assert api is not None
         place = "127.0.0.1", int(api.endpoints[0].rpartition(":")[2])
         with (

@@ -133,7 +133,8 @@ def test_a_single_nic_is_a_single_point_and_none_are_never_claimed() -> None:
 def test_the_drawing_marks_each_single_point_and_fits_any_size() -> None:
     forecast = assessed("healthy").forecast
     assert forecast is not None
-    node, row = forecast.topology.nodes[0], next(row for row in forecast.rows if row.kind == "node")
+    node = forecast.topology.nodes[0]
+    row = next(row for row in forecast.rows if row.kind == "node")
     names = [f"node{number}" for number in range(16)]
     large = replace(
         forecast,

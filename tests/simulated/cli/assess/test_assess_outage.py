@@ -23,7 +23,8 @@ FENCE = HaService("fence", "n2", running=False)
 
 def told(service: HaService | None = FENCE, *, quorate: bool = True, disarmed: bool = False, **facts: Any) -> Situation:
     """Return the situation a minute after the loss of n2, which had vm:1."""
-    services, lrms = {"vm:1": service} if service else {}, {"n1": Lrm("active", "active", LOST)}
+    services = {"vm:1": service} if service else {}
+    lrms = {"n1": Lrm("active", "active", LOST)}
     outage = OutageFacts(
         Membership("lab", quorate, {"n1": True, "n2": False, "n3": True}, NOBODY.asked),
         lost=["n2"],
@@ -104,7 +105,8 @@ def test_every_guest_that_is_hit_is_named() -> None:
 
 
 def in_time(site: Played, assess: Callable[[Played], Assessment]) -> Situation:
-    began, result = site.after(0), assess(site)
+    began = site.after(0)
+    result = assess(site)
     assert site.after(0) - began < 20
     assert (result.verdict, [one.code for one in result.checked.findings]) == ("fail", ["quorate"])
     assert result.situation is not None

@@ -52,7 +52,8 @@ def assessed(state: str) -> Assessment:
             raise pve_api._Refused(reply["status"], reply["reason"])
         return reply["data"]
 
-    clock, status = LiveClock(), replies["/cluster/ha/status/manager_status"]["data"]
+    clock = LiveClock()
+    status = replies["/cluster/ha/status/manager_status"]["data"]
     stamps = [status["manager_status"]["timestamp"], *(lrm["timestamp"] for lrm in status["lrm_status"].values())]
     clock.began = max(stamps) * SECOND - clock.now().mono
     with pytest.MonkeyPatch.context() as patch:

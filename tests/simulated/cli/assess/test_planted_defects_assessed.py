@@ -87,7 +87,8 @@ def test_the_defect_is_named_over_ssh(name: str) -> None:
     catch = SHOWN[name]
     blocks, simulator = SITES[catch.site]
     with played(blocks, **{**simulator, "defects": [name]}) as site:
-        ssh, token = site.over_ssh(), site.by_token()
+        ssh = site.over_ssh()
+        token = site.by_token()
     keep("assess", [{"defect": name, "ssh": names(ssh, catch), "token": names(token, catch)}])
     assert names(ssh, catch), (catch.finds, catch.naming, ssh.checked)
     assert {one.code for one in token.checked.findings} <= {one.code for one in ssh.checked.findings}

@@ -85,7 +85,9 @@ def test_names_stay_text(drafted: str) -> None:
 
 
 def test_a_draft_passes_the_check_only_without_gaps(drafted: str, tmp_path: Path) -> None:
-    path, day, gaps = tmp_path / "night.md", date(2026, 1, 1), drafted.count(GAP)
+    path = tmp_path / "night.md"
+    day = date(2026, 1, 1)
+    gaps = drafted.count(GAP)
     for filled, verdict in ((0, "no"), (gaps - 1, "no"), (gaps, "yes")):
         path.write_text(drafted.replace(GAP, "Ann", filled))
         assert known(path, "Ann", day, 86400, day).verdict == verdict

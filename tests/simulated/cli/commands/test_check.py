@@ -155,7 +155,8 @@ def test_two_endpoints_are_enough(realish: Realish, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_a_standing_consent_is_no_obstacle_between_its_windows(realish: Realish, tmp_path: Path) -> None:
-    described, later = realish.describe(), datetime.now(UTC) + timedelta(days=3)
+    described = realish.describe()
+    later = datetime.now(UTC) + timedelta(days=3)
     window = {"days": [f"{later:%a}".lower()], "opens": "10:00", "closes": "16:00", "zone": "UTC"}
     described["consent"] |= {"window": window, "not_after": f"{later + timedelta(days=90):%FT%TZ}"}
     done = realish.check(described, tmp_path)

@@ -51,7 +51,8 @@ def broken(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> Iterator[Broken]:
     """Planned, injected, and then nobody there any more."""
     for name in ("PVEHA_RUNTIME", "PVEHA_STATE"):
         monkeypatch.setenv(name, shell.environment[name])
-    inventory, run = shell.place / "sim.yml", shell.place / "run"
+    inventory = shell.place / "sim.yml"
+    run = shell.place / "run"
     inventory.write_bytes(SIMULATED.read_bytes())
     run.mkdir()
     embedded = start(load(inventory))

@@ -314,7 +314,8 @@ def test_without_ssh(somebody: Somebody, tmp_path: Path) -> None:
 def test_no_host_key_is_used_before_it_is_confirmed(somebody: Somebody, tmp_path: Path) -> None:
     """The user's own known_hosts confirms a key, and so does the inventory for ``--update``."""
     first, *others = (somebody.site.runtime / "known_hosts").read_text().splitlines(keepends=True)
-    known_hosts, path = tmp_path / ".ssh" / "known_hosts", somebody.shell.place / "known.yml"
+    known_hosts = tmp_path / ".ssh" / "known_hosts"
+    path = somebody.shell.place / "known.yml"
     known_hosts.parent.mkdir()
     known_hosts.write_text("".join(others))
     shell = Shell(somebody.shell.place, {**somebody.shell.environment, "HOME": str(tmp_path)})
@@ -336,7 +337,8 @@ def test_no_host_key_is_used_before_it_is_confirmed(somebody: Somebody, tmp_path
 @pytest.mark.slow
 def test_somebody_answers(somebody: Somebody) -> None:
     """Keys are confirmed, a typed secret goes to a file of ours, and answers replace the marks."""
-    shell, runtime = somebody.shell, somebody.site.runtime
+    shell = somebody.shell
+    runtime = somebody.site.runtime
     answers = [
         (runtime / "token").read_text(),
         "y",  # the certificate
@@ -385,7 +387,9 @@ def test_a_site_that_forbids_root_logins(somebody: Somebody) -> None:
 def test_nodes_on_another_ssh_port_behind_a_jump_host(
     somebody: Somebody, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    runtime, path, forwards = somebody.site.runtime, tmp_path / "jump.yml", tmp_path / "forwards"
+    runtime = somebody.site.runtime
+    path = tmp_path / "jump.yml"
+    forwards = tmp_path / "forwards"
     forwards.write_text((runtime / "forwards").read_text().replace(":22 ", ":2222 "))
     monkeypatch.setitem(somebody.shell.environment, "HOME", str(tmp_path))
     (tmp_path / ".ssh").mkdir()
@@ -406,7 +410,8 @@ def test_nodes_on_another_ssh_port_behind_a_jump_host(
 @pytest.mark.slow
 def test_an_unconfirmed_certificate_gets_nothing(somebody: Somebody) -> None:
     """Neither without an answer nor after a no is the token sent, or a file written."""
-    shell, runtime = somebody.shell, somebody.site.runtime
+    shell = somebody.shell
+    runtime = somebody.site.runtime
     words = ["init", INSIDE, "--forwards", str(runtime / "forwards"), "--token-file", str(runtime / "token")]
     words += ["--output", "never.yml"]
     refused = typed(shell, ["n"], *words)

@@ -83,7 +83,8 @@ def test_nobody_waits_for_a_guest_that_the_printed_consent_leaves_down(shell: Sh
     path = site(shell, "three-kept-apart")
     add_consent(shell, path)
     chosen = ("-k", "(power_loss_of_one_node or maintenance_on) and other or rolling_reboot")
-    plan, done = shell.pveha("plan", path, *chosen), shell.pveha("run", path, *chosen)
+    plan = shell.pveha("plan", path, *chosen)
+    done = shell.pveha("run", path, *chosen)
     assert (plan.code, done.code) == (0, 0), plan.out + done.out
     tests = {test["id"].partition("::")[2]: test for test in verdict(shell)["tests"]}
     for name in ("test_maintenance_on_and_off[other-1]", "test_rolling_reboot"):

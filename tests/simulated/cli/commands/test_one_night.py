@@ -67,7 +67,8 @@ def test_five_nodes_are_proven_in_one_night(tmp_path: Path) -> None:
         deaths = [row for row in truth(shell) if row["kind"] == "dead"]
         after = longest(shell.pveha("plan", COPY, "--scope", "covering"))
     folder = tmp_path / "reports" / "latest"
-    verdict, journal = json.loads((folder / "verdict.json").read_text()), read(folder / "journal.jsonl")
+    verdict = json.loads((folder / "verdict.json").read_text())
+    journal = read(folder / "journal.jsonl")
     took = verdict["time"]["seconds"]
     losses = [row for row in deaths if row["why"] not in CLEANLY]
     *_, last = (line for line in journal if line.kind == "fault.inject")
@@ -100,7 +101,8 @@ def test_five_nodes_are_proven_in_one_night(tmp_path: Path) -> None:
 
 def describe_and_plan(site: Somebody) -> None:
     """Write my-site.yml with ``pveha init``, let production crash, and add the consent that its plan asks for."""
-    shell, path = site.shell, site.shell.place / "my-site.yml"
+    shell = site.shell
+    path = site.shell.place / "my-site.yml"
     done = typed(shell, ANSWERS, "init", f"https://{INSIDE}", *site.access, "--output", path.name)
     assert done.returncode == 0, done.stdout + done.stderr
     path.write_text(path.read_text().replace("production: spare", "production: all"))

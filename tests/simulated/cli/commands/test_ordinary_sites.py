@@ -24,9 +24,11 @@ from tests.simulated.cli.commands.new_user import add_consent
 from tests.simulated.cli.commands.test_init import INSIDE, Somebody, typed, undescribed
 
 SITES = Path(__file__).parent / "sites"
-REAL, COPY = "my-site.yml", "my-site.rehearsal.yml"
+REAL = "my-site.yml"
+COPY = "my-site.rehearsal.yml"
 QUICK = ("--pveha-preset", "quick")
-REPLICA, POWER_LOSS = "test_failover_to_a_replica", "test_power_loss_of_one_node"
+REPLICA = "test_failover_to_a_replica"
+POWER_LOSS = "test_power_loss_of_one_node"
 REBUILD = "test_lost_osd_is_rebuilt"
 GUESTS = {"vm:101", "vm:102", "vm:103"}
 

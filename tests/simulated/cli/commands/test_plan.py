@@ -255,7 +255,8 @@ def test_the_reset_of_the_site_needs_a_request_of_its_own(realish: Realish, shel
     """A new consent has it only with the option, or if no other test is selected. Without it, such tests are named."""
     described = realish.describe()
     described["consent"] |= {"site_reset": True, "bystanders": "all"}
-    inventory, both = write(described, shell.place / "real.yml"), "long_loss_of_quorum or test_power_loss_of_one_node"
+    inventory = write(described, shell.place / "real.yml")
+    both = "long_loss_of_quorum or test_power_loss_of_one_node"
 
     def asked(*words: str) -> tuple[bool, list[str]]:
         done, document = planned(shell, inventory, "--no-connect", *words)

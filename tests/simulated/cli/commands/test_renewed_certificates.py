@@ -59,7 +59,8 @@ def show(office: Somebody, **kinds: str) -> None:
 
 def init(office: Somebody, folder: Path, **environment: str) -> tuple[Done, Api]:
     """Describe the site after the user has confirmed the first node's fingerprint."""
-    runtime, clock = office.site.runtime, LiveClock()
+    runtime = office.site.runtime
+    clock = LiveClock()
     assert office.site.inventory.model.cluster.api is not None
     endpoints = office.site.inventory.model.cluster.api.endpoints
     names = "".join(f"{node}.example.org:8006 {at}\n" for node, at in zip(NODES, endpoints, strict=True))

@@ -96,7 +96,8 @@ def test_a_node_that_is_off_is_the_only_obstacle_shown(shell: Shell, monkeypatch
 
 def test_init_names_the_packages_before_it_asks_about_bmcs_and_keeps_no_refused_token(tmp_path: Path) -> None:
     with undescribed(tmp_path, json.dumps({**SMALL, "simulator": STOCK})) as somebody:
-        shell, runtime = somebody.shell, somebody.site.runtime
+        shell = somebody.shell
+        runtime = somebody.site.runtime
         words = ["init", f"https://{INSIDE}", "--forwards", str(runtime / "forwards")]
         words += ["--ca-file", str(runtime / "ca.pem"), "--ssh-key", str(runtime / "id_ed25519")]
         kept = tmp_path / f"{INSIDE}.api-token"

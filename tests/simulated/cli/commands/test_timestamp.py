@@ -64,7 +64,8 @@ def test_a_timestamp_is_added_and_verified(shell: Shell, sealed: Path, authority
 @pytest.mark.slow
 def test_without_internet_it_takes_two_steps(shell: Shell, sealed: Path, authority: Authority, tmp_path: Path) -> None:
     """The request is written to a file, and the answer is read from one. The request may be written again meanwhile."""
-    query, reply = tmp_path / "run.tsq", tmp_path / "run.tsr"
+    query = tmp_path / "run.tsq"
+    reply = tmp_path / "run.tsr"
     done = shell.pveha("timestamp", sealed, "--query", query)
     assert done.code == 0
     assert "curl " in done.out
@@ -78,7 +79,8 @@ def test_without_internet_it_takes_two_steps(shell: Shell, sealed: Path, authori
 @pytest.mark.slow
 def test_a_timestamp_outlives_its_authoritys_certificate(shell: Shell, sealed: Path, tmp_path: Path) -> None:
     """The certificate must have been valid when the timestamp was made, and may have expired since."""
-    query, reply = tmp_path / "run.tsq", tmp_path / "run.tsr"
+    query = tmp_path / "run.tsq"
+    reply = tmp_path / "run.tsr"
     shell.pveha("timestamp", sealed, "--query", query)
     until = datetime.now(UTC) + timedelta(seconds=5)
     authority = Authority(tmp_path / "short", until=until)
@@ -137,7 +139,8 @@ def test_another_runs_timestamp_is_found(shell: Shell, sealed: Path, authority: 
     without = shell.pveha("verify", sealed, "--timestamp-ca", authority.root)
     assert without.code == 1
     assert "is missing, but a timestamp is expected" in without.out
-    query, reply = tmp_path / "run.tsq", tmp_path / "run.tsr"
+    query = tmp_path / "run.tsq"
+    reply = tmp_path / "run.tsr"
     shell.pveha("timestamp", sealed, "--query", query)
     reply.write_bytes(authority.reply(query.read_bytes()))
     shell.pveha("timestamp", sealed, "--reply", reply, "--ca", authority.root)

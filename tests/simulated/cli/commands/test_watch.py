@@ -74,12 +74,14 @@ def codes(here: Place) -> set[tuple[str, str, str]]:
 
 def true_downtime(here: Place, vmid: int) -> float:
     """Return the seconds in which the guest didn't answer, by the site's own record."""
-    total, since = 0, None
+    total = 0
+    since = None
     for event in (event for event in here.truth if event.get("vmid") == vmid):
         if event["kind"] == "guest_silent" and since is None:
             since = event["at"]
         elif event["kind"] == "guest_answers" and since is not None:
-            total, since = total + event["at"] - since, None
+            total = total + event["at"] - since
+            since = None
     return total / 1e9
 
 
@@ -205,7 +207,8 @@ def test_a_rolling_reboot_is_measured_sealed_and_counted(here: Place) -> None:
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
     inventory = site(here, update="rolling_reboot", canaries=True)
     ended = pveha(here, "watch", inventory, "--for", "6 min", "--signing-key", key)
-    first, found = here.latest, verdict(here)
+    first = here.latest
+    found = verdict(here)
     assert (ended.returncode, ended.out, found["verdict"]) == (0, "", "accepted (watched, simulated)"), ended.output
     keep("own-tests", "rolling-update", first)
     claims = found["tests"][0]["claims"]

@@ -49,7 +49,8 @@ def night() -> list[Row]:
 
 
 def part(begin: str, end: str, *nodes: str) -> list[Row]:
-    low, high = at(begin), at(end)
+    low = at(begin)
+    high = at(end)
     return [row for row in night() if low <= row.at <= high and (not nodes or row.node in nodes)]
 
 

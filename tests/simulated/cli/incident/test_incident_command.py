@@ -85,7 +85,8 @@ def test_damage_is_noted_and_the_rest_is_read(tmp_path: Path) -> None:
 def test_log_text_stays_text(tmp_path: Path, capsys: Capture) -> None:
     paths = saved(tmp_path, how=lambda text: text.replace("updates", "<script>{0}\\u001b[2J\\ud800").encode())
     assert main(["incident", *map(str, paths), "--html", str(tmp_path / "page.html")]) == 0
-    out, page = capsys.readouterr().out, (tmp_path / "page.html").read_text()
+    out = capsys.readouterr().out
+    page = (tmp_path / "page.html").read_text()
     assert ("<script>{0}" in out, "&lt;script&gt;{0}" in page, "<svg" in page) == (True, True, True)
     assert ("\x1b" in out + page, "<script" in page) == (False, False)
 
@@ -143,7 +144,8 @@ def test_bad_input_gets_one_message(
 def test_it_agrees_with_what_a_run_measured() -> None:
     """It gets another folder for reports, so it can't read the run's journal."""
     with whole_run.place() as here:
-        inventory, elsewhere = here.inventory(), here.folder / "elsewhere"
+        inventory = here.inventory()
+        elsewhere = here.folder / "elsewhere"
         suite = whole_run.ROOT / "tests" / "support" / "short_suite.py"
         outcome = whole_run.run(inventory, here, "-p", "tests.proof.crash.site_stays", suites=suite)
         words = ["-m", "pytest_pveha", "incident", str(inventory), "--json", "--reports", str(elsewhere)]

@@ -94,7 +94,8 @@ def excerpt(rows: Sequence[Row], middle: Row, random: Random) -> str:
     """Return some lines around that one: all of its node, or only those of its program."""
     filtered = random.random() < 0.3
     own = [row for row in rows if row.node == middle.node and (row.unit == middle.unit or not filtered)]
-    place, (before, after) = own.index(middle), random.choices((0, 1, 3, 10, 40, 200), k=2)
+    place = own.index(middle)
+    (before, after) = random.choices((0, 1, 3, 10, 40, 200), k=2)
     return "".join(exported(own[max(0, place - before) : place + after + 1], random.choice(["json", *STAMPS])))
 
 
@@ -110,7 +111,8 @@ def test_a_real_excerpt_with_a_bad_line_gets_no_all_clear(words: str, paste: Pas
 
 @pytest.mark.parametrize(("begin", "end"), QUIET)
 def test_a_real_excerpt_of_a_quiet_time_raises_no_alarm(begin: str, end: str, paste: Paste) -> None:
-    random, rows = Random(begin), part(begin, end)
+    random = Random(begin)
+    rows = part(begin, end)
     for row in random.choices(rows, k=4 * EXCERPTS):
         result = paste(excerpt(rows, row, random))
         assert (result.outages, result.troubles, result.brief) == ([], [], []), row

@@ -24,7 +24,8 @@ UNPROVEN = ("command", "noout", "reboot", "proof", "fence")
 
 def killed_at(here, step):
     """Return the shop when the supervisor has ended."""
-    inventory, (kind, text) = small_site(), STEPS[step]
+    inventory = small_site()
+    (kind, text) = STEPS[step]
     inventory["ceph"] = {}
     inventory["simulator"] |= {"ceph": {}, "boot_seconds": 40}
     if step == "fence":

@@ -32,7 +32,8 @@ def failures(observer, found):
     ],
 )
 def test_a_new_network_file_is_no_loss_if_the_command_wrote_it_with_all_bridges_and_addresses(written, booted, is_lost):
-    played, files = Played(), {NETWORK: OLD}
+    played = Played()
+    files = {NETWORK: OLD}
     Site(played.world).replace("file", lambda own, node, path: files.get(path, own))
     found = configuration.read(played.observer, [NODE])
     files |= written

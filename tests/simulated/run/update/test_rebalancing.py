@@ -21,7 +21,8 @@ def update(night, node, updated):
 
 
 def balanced(*updated):
-    night, updated = Night(), set(updated)
+    night = Night()
+    updated = set(updated)
     night.world.pmxcfs.store.options["crs"] = dict(ON)
     night.sim.replace("node_version", lambda old, node: "9.3.1" if node.name in updated else old)
     return night, updated

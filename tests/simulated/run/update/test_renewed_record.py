@@ -98,7 +98,8 @@ def test_a_consent_for_updates_alone_grants_no_more_than_it_did_and_the_run_says
         ids = [test["id"] for test in json.loads(file.read_text())["tests"]]
         return {name.partition("::")[2].partition("[")[0] for name in ids if "::" in name}
 
-    inventory, written = json.loads((site.folder / SITE).read_text()), records(site)
+    inventory = json.loads((site.folder / SITE).read_text())
+    written = records(site)
     inventory["consent"]["purpose"] = "update"
     site.write_inventory(inventory)
     site.type("update", SITE, "--json", "plan.json", limit=LIMIT)

@@ -70,7 +70,8 @@ class Update:
         """Do what follows the node's accepted test ``test_update_of_one_node``."""
         session = UpdateSession(None, SimpleNamespace(line=lambda text, green=False: None), UpdateRequest(), None)
         test = SimpleNamespace(place=STEPS, pin=SimpleNamespace(node=HOME))
-        session._rollout, session._tests = self.rollout, [test]
+        session._rollout = self.rollout
+        session._tests = [test]
         session._go_on(test)
         return session
 
@@ -139,7 +140,8 @@ def test_a_continuation_compares_the_node_with_what_it_had_at_first(update):
 def test_a_node_is_rebooted_only_after_its_command_has_succeeded(update, monkeypatch, command, ending):
     monkeypatch.setattr(NodeUpdated, "inject", lambda self, observer: self.command.start([command]))
     node = update.night.site.nodes[HOME]
-    before, steps = node.boot_id(), update.steps()
+    before = node.boot_id()
+    steps = update.steps()
     with ending:
         steps.install_and_reboot()
     assert (node.boot_id() != before) == (command == "true")
@@ -166,7 +168,9 @@ def test_a_node_with_a_half_installed_package_is_not_rebooted_whatever_the_exit_
 
 @pytest.mark.slow
 def test_a_lost_call_does_not_start_the_command_while_a_colleagues_apt_runs(update, monkeypatch):
-    node, looks, started = update.night.site.nodes[HOME], [], []
+    node = update.night.site.nodes[HOME]
+    looks = []
+    started = []
     run = node.ssh.run
 
     def ssh(line, **how):
@@ -187,8 +191,11 @@ def test_a_lost_call_does_not_start_the_command_while_a_colleagues_apt_runs(upda
 @pytest.mark.slow
 def test_a_lost_call_does_not_show_that_apt_has_ended(update, monkeypatch):
     """The command leaves apt running, which downloads for longer than any wait without progress, and then fails."""
-    node, downloads, looks = update.night.site.nodes[HOME], [], []
-    run, before = node.ssh.run, node.boot_id()
+    node = update.night.site.nodes[HOME]
+    downloads = []
+    looks = []
+    run = node.ssh.run
+    before = node.boot_id()
 
     def apt_runs():
         return bool(downloads) and not downloads[0].expired()
@@ -215,7 +222,8 @@ def test_a_lost_call_does_not_show_that_apt_has_ended(update, monkeypatch):
 @pytest.mark.slow
 @pytest.mark.parametrize(("kernels", "boots"), [((), 1), (("7.0.2-1-pve",), 2)])
 def test_the_commands_own_reboot_counts_only_if_no_newer_kernel_waits(update, monkeypatch, kernels, boots):
-    night, booted = update.night, []
+    night = update.night
+    booted = []
     night.sim.on("node_booted", booted.append)
     night.sim.replace("kernels", lambda running, node: (*running, *kernels))
     command_that(monkeypatch, lambda: night.world.shutdown(HOME, reboot=True))
@@ -227,7 +235,8 @@ def test_the_commands_own_reboot_counts_only_if_no_newer_kernel_waits(update, mo
 
 @pytest.mark.slow
 def test_a_reboot_that_the_command_has_scheduled_is_waited_for(update, monkeypatch):
-    night, booted = update.night, []
+    night = update.night
+    booted = []
     night.sim.on("node_booted", booted.append)
 
     def schedule():
@@ -252,7 +261,8 @@ def test_the_wait_is_kept_for_the_first_node_that_has_production(home, watched):
 
 @pytest.mark.slow
 def test_a_network_change_that_the_command_has_staged_is_booted_and_put_down_to_it(update, monkeypatch):
-    night, files = update.night, {}
+    night = update.night
+    files = {}
     night.sim.replace("file", lambda own, node, path: files.get(path, own) if node.name == HOME else own)
     update.rollout.run.found_by_test = take_with_retries(night.observer, settings_too=True)
     pinned = "auto vmbr0\niface vmbr0 inet manual\n\tbridge-ports nic0\n"

@@ -64,7 +64,8 @@ class Fake:
 
 def arranged(needs=ALIKE, turns=None, without_reset=()):
     """Return the names of the tests by node, the restored guests, and the faults that are left for later."""
-    others, watchdog = ("other-1", "other-2"), f"nodes/test_watchdog.py::{WATCHDOG}"
+    others = ("other-1", "other-2")
+    watchdog = f"nodes/test_watchdog.py::{WATCHDOG}"
     tests = [
         *(Fake("restore", "backup/test_restore.py", guest=sid) for sid in ("vm:101", "vm:102")),
         *(Fake("update", STEPS, params={"node": node}) for node in NODES),

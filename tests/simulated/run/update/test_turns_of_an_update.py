@@ -78,7 +78,8 @@ def test_only_the_first_node_is_fenced_by_default(asked, fenced):
         role = "other-1"
 
         def __init__(self, node=""):
-            self.params, self.place = {"node": node}, STEPS if node else turns.POWER_LOSS
+            self.params = {"node": node}
+            self.place = STEPS if node else turns.POWER_LOSS
 
         def barred_from(self, node):
             return False

@@ -28,7 +28,8 @@ def update_of(played, folder):
 @pytest.mark.parametrize("by_a_node", [False, True])
 def test_noout_covers_only_the_nodes_osds_and_a_colleagues_flag_stays(by_a_node):
     played = Played(ceph={})
-    observer, ceph = played.observer, played.world.ceph
+    observer = played.observer
+    ceph = played.world.ceph
 
     def flagged():
         return {number for number, osd in ceph.osds.items() if "noout" in osd.flags}

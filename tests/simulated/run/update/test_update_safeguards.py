@@ -66,7 +66,8 @@ def test_healing_waits_for_the_command(tmp_path):
 
 
 def test_no_update_begins_while_dpkg_runs(tmp_path, monkeypatch):
-    night, fault = Night(), NodeUpdated(HOME, "boot", str(tmp_path))
+    night = Night()
+    fault = NodeUpdated(HOME, "boot", str(tmp_path))
     fault.preflight(night.observer)
     monkeypatch.setattr("pytest_pveha.sim.servers.commands.processes._processes", lambda facts: [(77, 5, "dpkg")])
     with pytest.raises(PreflightRefused, match="dpkg"):

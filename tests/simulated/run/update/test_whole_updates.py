@@ -150,7 +150,8 @@ def test_after_a_failed_command_nothing_reboots_and_continue_skips_what_is_done(
 @pytest.mark.parametrize("blow", [signal.SIGINT, signal.SIGHUP, signal.SIGKILL])
 def test_the_command_outlives_a_signal_and_only_a_release_brings_production_back(shop, blow):
     watch = oracle.watch(shop.here.folder)
-    folder, update = shop.here.folder, shop.start("update", "--", *WAITS)
+    folder = shop.here.folder
+    update = shop.start("update", "--", *WAITS)
     until((folder / "began").exists, update)
     os.killpg(update.pid, blow)
     (journal,) = shop.here.reports.glob("shop/2*/journal.jsonl")

@@ -73,7 +73,8 @@ def until(condition, process=None, limit=600):
 
 class Shop:
     def __init__(self, here: Place, inventory=None, more=""):
-        self.here, inventory = here, inventory or small_site()
+        self.here = here
+        inventory = inventory or small_site()
         inventory["simulator"]["defects"] = ["./update.py"]
         (here.folder / "update.py").write_text(DEFECT + more)
         (here.folder / "site.yml").write_text(json.dumps(inventory))

@@ -5,7 +5,8 @@ class OnUpdatedNodes:
     """A site on which a defect acts only where the command has run."""
 
     def __init__(self, site, is_updated):
-        self._site, self._is_updated = site, is_updated
+        self._site = site
+        self._is_updated = is_updated
 
     def __getattr__(self, name):
         return getattr(self._site, name)

@@ -56,10 +56,16 @@ class Night:
 
     def __init__(self, *guests, config=None, blocks=None, downtime=3600, announces=True, watched=(), **spec):
         played = Played(guests=[guest(101, node="pve1", ha=True), *guests], **spec)
-        self.played, self.world, self.gate, self.sim = played, played.world, played.gate, Site(played.world)
+        self.played = played
+        self.world = played.world
+        self.gate = played.gate
+        self.sim = Site(played.world)
         self.world.points.tell("started")
         self.site = replace(played.site, simulated=True, guests=Guests([*played.site.guests, *watched]))
-        self.truth, self.lines, self.stop, self.alive = [], [], None, True
+        self.truth = []
+        self.lines = []
+        self.stop = None
+        self.alive = True
         self.world.truth = lambda kind, data: self.truth.append({"kind": kind, "at": self.sim.now, **data})
         self.sim.replace("guest_config", lambda own, one: own | (config or {}).get(one.vmid, {}))
         self.observer = Observer(self.site, self._write)
@@ -118,7 +124,8 @@ class Night:
 
         def look():
             nonlocal seen
-            new, seen = self.truth[seen:], len(self.truth)
+            new = self.truth[seen:]
+            seen = len(self.truth)
             for event in new:
                 if event["kind"] == "guest_migrated":
                     act(self.world.guests[event["vmid"]], event["node"])

@@ -124,7 +124,8 @@ def test_the_undo_of_a_restart_is_recorded_before_the_vm_stops() -> None:
 @pytest.mark.slow
 def test_a_vm_that_a_colleague_shuts_down_right_after_its_restart_stays_off() -> None:
     night = Night(at_home(110, ha=True), blocks=RESTART)
-    vm, answers = night.world.guests[110], []
+    vm = night.world.guests[110]
+    answers = []
 
     def shut_down() -> None:
         answers[:] = [event for event in night.truth if event["kind"] == "guest_answers" and event["vmid"] == 110]
@@ -174,7 +175,8 @@ def test_a_guest_that_does_not_shut_down_is_named_with_a_remedy_that_fits(key: s
 
 
 def test_a_failed_shutdown_refuses_its_node_only_while_that_guest_must_stop(tmp_path) -> None:
-    site, failed = Moving(tmp_path, guest(ha=True)), NOT_SHUT_DOWN("pve1", guests=["vm:110"], way_round="")
+    site = Moving(tmp_path, guest(ha=True))
+    failed = NOT_SHUT_DOWN("pve1", guests=["vm:110"], way_round="")
     for restart_once, refusals in ((["vm:110"], (failed,)), ([], ())):
         site.consent(restart_once=restart_once)
         evacuations = Evacuations(site.inventory(), site.site, (), failed_shutdowns={"pve1": failed})
@@ -227,7 +229,8 @@ def test_a_guest_of_a_target_stops_only_if_those_of_the_node_dont_suffice(full: 
 
 
 def test_a_guest_that_makes_room_never_shares_its_node_with_the_visitor() -> None:
-    night, together = crowded_night(), []
+    night = crowded_night()
+    together = []
     night.sim.every(1, lambda: together.append(night.where(110) == night.where(130)))
     night.empty()
     assert (night.where(110), night.where(130)) == ("pve3", None)

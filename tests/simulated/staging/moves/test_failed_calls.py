@@ -25,7 +25,8 @@ from tests.support.provision_kit import Played
 
 def fail_once(monkeypatch, owner, name, when=lambda: True, times=1):
     """Let the first call of that function fail for which the condition holds, or the first few."""
-    function, failed = getattr(owner, name), []
+    function = getattr(owner, name)
+    failed = []
 
     def failing(*arguments):
         if len(failed) < times and when():
@@ -158,7 +159,8 @@ def test_failback_stays_off_if_an_error_ends_the_return(monkeypatch):
 
 
 def test_no_trial_begins_after_a_signal_that_came_while_the_last_one_cleaned_up(monkeypatch):
-    night, begun = Night(), []
+    night = Night()
+    begun = []
     sleep = night.site.clock.sleep
 
     def interruptible(seconds):
@@ -176,8 +178,12 @@ def test_no_trial_begins_after_a_signal_that_came_while_the_last_one_cleaned_up(
 
 @pytest.mark.parametrize("production", [guest(201), local(201)], ids=["migration", "shutdown"])
 def test_no_guest_leaves_after_a_signal_that_came_during_the_last_checks(monkeypatch, production):
-    night, signals, is_prepared = Night(production), [], []
-    sleep, ask, prepare = night.site.clock.sleep, night.stage.require_unharmed, guarded_moves.GuardedMoves.prepare
+    night = Night(production)
+    signals = []
+    is_prepared = []
+    sleep = night.site.clock.sleep
+    ask = night.stage.require_unharmed
+    prepare = guarded_moves.GuardedMoves.prepare
 
     def asking(**limits):
         ask(**limits)
@@ -204,7 +210,9 @@ def test_no_guest_leaves_after_a_signal_that_came_during_the_last_checks(monkeyp
 
 def signal_while_recording(monkeypatch, night, kind):
     """Let one signal come while the nodes are told of a change of that kind."""
-    record, sleep, signals = night.changes.open, night.site.clock.sleep_until, []
+    record = night.changes.open
+    sleep = night.site.clock.sleep_until
+    signals = []
 
     def recording(*changes):
         if not night.changes._undoing and any(type(change).__name__ == kind for change in changes):
@@ -252,7 +260,8 @@ def test_no_node_goes_into_maintenance_after_a_signal(monkeypatch):
     [([Unreachable("no answer")], True), ([Unreachable("no answer")] * 2, False), ([NotMet("no", "no")] * 2, True)],
 )
 def test_a_first_trial_that_broke_off_is_repeated_before_production_leaves(errors, leaves):
-    night, tries = Night(guest(201)), []
+    night = Night(guest(201))
+    tries = []
 
     def run(trial_run, node):
         tries.append(night.where(201))
@@ -304,7 +313,8 @@ def test_errors_that_change_how_guests_move_are_recorded(monkeypatch):
 
 @pytest.mark.parametrize("ha", [False, True])
 def test_a_failed_migration_is_repeated_once_and_not_waited_for(ha):
-    night, tries = Night(guest(201, ha=ha)), []
+    night = Night(guest(201, ha=ha))
+    tries = []
 
     def refuse(*_):
         tries.append(night.world.timeline.now)
@@ -356,7 +366,8 @@ def test_a_node_that_may_still_be_in_service_is_not_updated(monkeypatch):
 
 def test_the_test_guest_goes_first_although_the_cluster_does_not_know_its_state(monkeypatch):
     """While a node's pvestatd hangs, the cluster lists its guests as unknown."""
-    night, listed = Night(guest(201)), Cluster.guests
+    night = Night(guest(201))
+    listed = Cluster.guests
 
     def without_states(*arguments):
         return {sid: replace(row, status="unknown") for sid, row in listed(*arguments).items()}

@@ -141,7 +141,8 @@ def test_a_guest_that_stays_frozen_is_left_as_ours_and_never_reset():
 
 @pytest.mark.slow
 def test_production_stays_off_a_node_that_came_back_deaf_until_it_is_repaired():
-    night, deaf = Night(*FOUR), {HOME}
+    night = Night(*FOUR)
+    deaf = {HOME}
     night.prefer_home("vm:110")
     night.empty()
     night.sim.replace("guest_reachable", lambda _, one, node: node.name not in deaf)
@@ -243,7 +244,8 @@ def test_guests_move_one_at_a_time_over_corosyncs_only_nic(links, count):
 
 @pytest.mark.slow
 def test_no_two_migrations_overlap_on_corosyncs_only_nic():
-    night, counts = Night(*(guest(vmid, ha=True) for vmid in range(110, 116)), links=1), set()
+    night = Night(*(guest(vmid, ha=True) for vmid in range(110, 116)), links=1)
+    counts = set()
 
     def count():
         running = [task.type for node in night.world.nodes.values() for task in node.tasks if task.endtime is None]
@@ -258,7 +260,8 @@ def test_no_two_migrations_overlap_on_corosyncs_only_nic():
 @pytest.mark.parametrize("ha", [True, False])
 @pytest.mark.parametrize("turn", [3, 4])
 def test_a_guest_in_single_file_is_still_watched_after_it_has_responded(turn, ha):
-    night, arrivals = Night(*(guest(vmid, ha=ha, boot_seconds=10) for vmid in range(110, 114)), links=1), []
+    night = Night(*(guest(vmid, ha=ha, boot_seconds=10) for vmid in range(110, 114)), links=1)
+    arrivals = []
 
     def dies_in_its_turn(one, node):
         if one.vmid < TEST_GUEST and node != HOME:
@@ -283,7 +286,8 @@ def test_a_guest_is_watched_by_whatever_responds():
 @pytest.mark.slow
 def test_a_migration_waits_for_the_guests_replication():
     job = {"guest": "vm:110", "target": "pve1", "seconds": 200, "minutes": 60}
-    night, during = Night(guest(110, storage="tank"), storages=[ZFS], replication=[job]), []
+    night = Night(guest(110, storage="tank"), storages=[ZFS], replication=[job])
+    during = []
     running = night.world.replication.jobs["110-0"]
     night.world.replication.run_alone(running, night.world.nodes[HOME])
 
@@ -354,7 +358,9 @@ def test_an_ha_guest_waits_until_the_lrm_of_its_target_works():
 
 
 def test_one_look_at_a_vm_asks_its_node_for_its_state_once(monkeypatch):
-    played, asked, guest_state = Played(), [], Cluster.guest_state
+    played = Played()
+    asked = []
+    guest_state = Cluster.guest_state
     row = played.site.cluster.guests()["vm:101"]
     watch = MoveWatch(played.observer, planned_moves.prepare(played.observer, row, row.node), settles=0, boots=None)
     monkeypatch.setattr(Cluster, "guest_state", lambda *words: asked.append(words[1]) or guest_state(*words))

@@ -81,7 +81,8 @@ def test_a_guest_that_crashes_after_the_last_test_is_counted_and_started():
 @pytest.mark.slow
 def test_what_others_do_to_a_moved_guest_is_no_harm(what):
     night = back_home()
-    one, requests = night.world.guests[201], night.world.requests
+    one = night.world.guests[201]
+    requests = night.world.requests
     night.gate.play(30)
     if what == "shutdown":
         requests.shut_down(201, "anna@pve")
@@ -133,7 +134,9 @@ def test_our_own_start_of_a_container_is_no_crash_after_the_test_machine_has_sle
 def test_a_containers_restart_while_the_others_still_move_is_judged_too(by_a_colleague, harm):
     boots = {201: 5, 202: 200, 203: 200}
     night = Night(*(guest(vmid, kind="ct", boot_seconds=boots[vmid], ha=True) for vmid in boots))
-    one, requests, done = night.world.guests[201], night.world.requests, []
+    one = night.world.guests[201]
+    requests = night.world.requests
+    done = []
 
     def restart():
         if by_a_colleague:

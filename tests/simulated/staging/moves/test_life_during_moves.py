@@ -21,7 +21,8 @@ def once(night, condition, act):
 @pytest.mark.slow
 def test_a_vm_that_has_worked_on_its_new_node_may_reboot_while_others_move():
     night = Night(guest(201, boot_seconds=70), guest(202, kind="ct", boot_seconds=100))
-    vm, container = night.world.guests[201], night.world.guests[202]
+    vm = night.world.guests[201]
+    container = night.world.guests[202]
     once(night, lambda: container.config_node != HOME, lambda: night.sim.after(80, lambda: night.sim.reboot_guest(vm)))
     night.empty()
     assert (night.harm, night.told("guest_migrated")) == ([], [201])
@@ -30,7 +31,8 @@ def test_a_vm_that_has_worked_on_its_new_node_may_reboot_while_others_move():
 @pytest.mark.slow
 def test_a_vm_that_installs_updates_for_long_while_others_move_is_not_harmed():
     night = Night(guest(201), guest(202, kind="ct", boot_seconds=100))
-    vm, container = night.world.guests[201], night.world.guests[202]
+    vm = night.world.guests[201]
+    container = night.world.guests[202]
 
     def update():
         vm.spec = replace(vm.spec, boot_seconds=1500)
@@ -71,7 +73,8 @@ def test_a_vm_is_not_blamed_while_we_restart_its_router():
 @pytest.mark.parametrize("harm", [pytest.param("silent-after-move", marks=pytest.mark.slow), "crashed-after-move"])
 def test_a_snapshot_after_a_migration_hides_no_harm_and_lets_no_guest_follow(harm):
     night = Night(guest(201, boot_seconds=10), guest(202))
-    world, vm = night.world, night.world.guests[201]
+    world = night.world
+    vm = night.world.guests[201]
     if harm == "silent-after-move":
         night.sim.replace("guest_reachable", lambda _, one, node: one is not vm or node.name == HOME)
 

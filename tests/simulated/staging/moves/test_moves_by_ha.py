@@ -47,7 +47,8 @@ def test_a_vm_that_has_migrated_to_a_third_node_is_watched_there():
 
 
 def test_a_failed_start_shows_that_ha_has_relocated_a_crashed_vm(monkeypatch):
-    played, guest_tasks = Played(), Cluster.guest_tasks
+    played = Played()
+    guest_tasks = Cluster.guest_tasks
     watch, row = found_on_a_third_node(played)
 
     def with_failed_start(*words):
@@ -112,8 +113,10 @@ def test_a_guest_that_freezes_while_it_settles_keeps_the_next_ones_at_home(night
 
 
 def test_no_long_list_is_read_while_ha_moves_every_guest(monkeypatch):
-    played, states = Played(), []
-    cluster, running_tasks = played.site.cluster, Cluster.running_tasks
+    played = Played()
+    states = []
+    cluster = played.site.cluster
+    running_tasks = Cluster.running_tasks
 
     def noting_the_state(*words):
         states.append(played.observer.last("service/vm:101"))

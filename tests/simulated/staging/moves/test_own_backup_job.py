@@ -13,7 +13,8 @@ HOUR = 3600
 
 def emptied(monkeypatch, moved, node, begins_in):
     """Return a site whose node is emptied, and whose job for that node begins in so many seconds."""
-    night, usual = Night(moved), api_backups.job
+    night = Night(moved)
+    usual = api_backups.job
     monkeypatch.setattr(api_backups, "job", lambda call, id: usual(call, id) | ({"node": node} if node else {}))
     night.empty()
     backup_job.schedule(night.world, begins_in)

@@ -25,7 +25,8 @@ from tests.support.moves_kit import CONSENT
 
 pytestmark = pytest.mark.slow
 
-LOST, UNHEARD = "services-lost-by-restart", "unheard-after-restart"
+LOST = "services-lost-by-restart"
+UNHEARD = "unheard-after-restart"
 RESTART = {"consent": CONSENT | {"restart_once": ["vm:110"]}}
 CLEAN_STOP = {"consent": CONSENT | {"clean_stops": ["ct:110"]}}
 OF_SYSTEM = ["nginx.service", "ssh.service"]
@@ -204,7 +205,8 @@ def test_a_floating_address_excuses_no_failed_unit() -> None:
 
 def test_a_closed_port_is_named_long_before_it_counts_as_lost() -> None:
     """The guest has its floating address again, so that explains nothing."""
-    night, told = keepalived(returns=True), []
+    night = keepalived(returns=True)
+    told = []
 
     def tell(waiting_for: str, saw: str) -> None:
         if not waiting_for and "port 443" in saw:

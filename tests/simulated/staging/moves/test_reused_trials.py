@@ -20,7 +20,9 @@ BOOTS = dict.fromkeys(("pve1", HOME, "pve3"), "first")
     ],
 )
 def test_only_what_is_unchanged_is_not_tried_again(since, trials, tours):
-    night, outcomes, tries = Night(guest(201)), {HOME: Trial.PASSED, "pve3": Trial.PASSED}, []
+    night = Night(guest(201))
+    outcomes = {HOME: Trial.PASSED, "pve3": Trial.PASSED}
+    tries = []
 
     def run(trial_run, node):
         tries.append(node)

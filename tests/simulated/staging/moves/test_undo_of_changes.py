@@ -42,7 +42,8 @@ AS_FOUND = (None, "started", "1", BALANCED)
 def die_when(night, condition):
     def meanwhile():
         if condition():
-            night.gate.meanwhile, night.alive = lambda: None, False
+            night.gate.meanwhile = lambda: None
+            night.alive = False
             raise Killed
 
     night.gate.meanwhile = meanwhile

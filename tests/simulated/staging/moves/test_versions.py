@@ -17,7 +17,8 @@ from pytest_pveha.staging.moves.mover import Goal, Mover
 from tests.simulated.staging.moves.night_kit import HOME, Night, freeze, guest
 from tests.support.provision_kit import Played
 
-OLD, NEW = {"pve-manager": "9.1.9", "pve-qemu-kvm": "10.1.2-7"}, {"pve-manager": "9.1.12", "pve-qemu-kvm": "10.1.2-7"}
+OLD = {"pve-manager": "9.1.9", "pve-qemu-kvm": "10.1.2-7"}
+NEW = {"pve-manager": "9.1.12", "pve-qemu-kvm": "10.1.2-7"}
 NEXT_RELEASE = NEW | {"pve-manager": "9.2.4"}
 OTHERS = {"pve1", "pve3"}
 
@@ -69,7 +70,8 @@ def test_no_guest_migrates_while_a_version_cannot_be_read(monkeypatch):
 
 @pytest.mark.slow
 def test_guests_stay_off_an_older_node_whoever_ends_the_update():
-    night, newer = Night(guest(201, ha=True), guest(202)), set(OTHERS)
+    night = Night(guest(201, ha=True), guest(202))
+    newer = set(OTHERS)
     night.prefer_home("vm:201")
     with_versions(night, "9.1.12", newer, updating=True)
     night.empty()

@@ -17,7 +17,10 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import ProtocolError, Unreachable
 from pytest_pveha.handles.wire.piped_shell import OwnSsh
 
-PRIVATE, STORAGE, MANAGEMENT, TYPED = "198.51.100.2", "203.0.113.2", "192.0.2.2", "192.0.2.1"
+PRIVATE = "198.51.100.2"
+STORAGE = "203.0.113.2"
+MANAGEMENT = "192.0.2.2"
+TYPED = "192.0.2.1"
 
 
 @pytest.mark.parametrize(
@@ -65,7 +68,8 @@ def test_a_bmc_gets_the_lan_channel_that_responds(
 
     monkeypatch.setattr(network_blocks, "speaks_ipmi", lambda host, port, seconds: host == MANAGEMENT)
     monkeypatch.setattr(network_blocks, "certificate", lambda *_: "")
-    draft, nodes = Draft(), {"pve1": SimpleNamespace(command=command)}
+    draft = Draft()
+    nodes = {"pve1": SimpleNamespace(command=command)}
     source = SimpleNamespace(nodes=nodes, deadline=lambda: None, access=Access((), "", "", Path()), clock=LiveClock())
     network_blocks.bmcs(source, draft)
     assert draft.get("nodes", "pve1", "bmc", "address") == chosen

@@ -50,7 +50,8 @@ def chosen(draft: Draft, *answers: str) -> list[Node]:
 
 
 def test_typed_bmc_addresses_get_the_login_of_the_command_line() -> None:
-    draft, login = site(), {"user": "operator", "password": "file:given"}
+    draft = site()
+    login = {"user": "operator", "password": "file:given"}
     choose_power(draft, Typist("bmc", "192.0.2.1", "192.0.2.2"), login)
     assert draft.get("nodes", "pve2", "bmc") == {"address": "192.0.2.2", **login}
 
@@ -101,7 +102,8 @@ def test_isolation_is_the_default_on_hardware_and_needs_no_key() -> None:
 
 
 def test_the_rto_is_asked_and_the_layout_only_on_request() -> None:
-    draft, person = site(), Typist("300", "5 min", "n", "", "")
+    draft = site()
+    person = Typist("300", "5 min", "n", "", "")
     fill_in(draft, person, "jdoe")
     assert not person.left
     assert (draft.get("objectives", "tiers", "gold"), draft.guesses) == ({"rto": "5 min"}, {})

@@ -18,7 +18,8 @@ def test_a_copy_of_the_example() -> None:
     """An inventory with every block becomes a valid simulated one without addresses and secrets."""
     written = by_id(data_of(EXAMPLE))
     text = YamlText(Draft(rehearsal(written, None))).inventory(["a copy"])
-    copy, site = load(Path("copy.yml"), text.encode()), load(EXAMPLE)
+    copy = load(Path("copy.yml"), text.encode())
+    site = load(EXAMPLE)
     assert copy.simulated
     assert copy.name == "example-prod-rehearsal"
     assert list(copy.model.nodes) == list(site.model.nodes)

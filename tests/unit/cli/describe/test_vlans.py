@@ -22,7 +22,8 @@ from tests.unit.cli.describe.test_power_control import Typist, site
     ],
 )
 def test_each_bridge_is_asked_for_until_the_answer_is_usable(answers: list[str], vlans: dict[str, object]) -> None:
-    draft, person = site(), Typist("", *answers, "n", "", "")
+    draft = site()
+    person = Typist("", *answers, "n", "", "")
     draft.put("test_guests", "ids", value=[9100, 9139])
     draft.bridges_for_vlans = ["vmbr0", "vmbr1"]
     fill_in(draft, person, "root")

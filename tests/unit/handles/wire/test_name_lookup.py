@@ -81,7 +81,8 @@ def test_a_name_that_leads_nowhere_is_asked_for_again(resolver: Resolver) -> Non
 def test_a_name_server_that_hangs_holds_up_nobody(resolver: Resolver) -> None:
     """The deadline ends the wait, one look-up goes on for all, and its answer is taken when it comes."""
     resolver.goes_on.clear()
-    clock, hold = LiveClock(), Hold()
+    clock = LiveClock()
+    hold = Hold()
     begin = clock.now().mono
     with pytest.raises(TimedOut), clock.guard(clock.deadline(0.2), hold.sever):
         Address("slow.example", 8006).connect(hold)

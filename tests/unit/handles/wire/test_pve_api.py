@@ -50,7 +50,8 @@ class SimulatedClock(LiveClock):
 def test_the_clock_is_told_whom_a_call_waits_for() -> None:
     """Each try is one guard: five seconds while another endpoint stands, with the port it waits for."""
     clock = SimulatedClock()
-    first, second = closed_port(), closed_port()
+    first = closed_port()
+    second = closed_port()
     api = PveApi(
         [Endpoint("a", "127.0.0.1", first), Endpoint("b", "127.0.0.1", second)],
         "u@pam!t",

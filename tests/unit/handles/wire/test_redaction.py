@@ -18,7 +18,8 @@ from pytest_pveha.handles.wire.redaction import Redaction, hide, scrub
 @pytest.fixture(autouse=True)
 def _forgotten() -> Iterator[None]:
     """Secrets of one test are unknown to the next."""
-    before, redaction._hidden = redaction._hidden, ()
+    before = redaction._hidden
+    redaction._hidden = ()
     yield
     redaction._hidden = before
 

@@ -28,7 +28,8 @@ class Folder:
     """A sealed run that the boss approved."""
 
     def __init__(self, place: Path) -> None:
-        self.keys, self.run = place, place / "run"
+        self.keys = place
+        self.run = place / "run"
         self.run.mkdir()
         for name in ("boss", "stranger"):
             sshsig.throwaway_key(place / name, name)

@@ -8,7 +8,8 @@ import pytest
 
 from pytest_pveha.logbook.evidence.handed_over import came_with
 
-RUN, RECORD = Path("archive/office/run"), Path("archive/office/acceptance/record")
+RUN = Path("archive/office/run")
+RECORD = Path("archive/office/acceptance/record")
 
 
 def touched(path: Path) -> Path:
@@ -34,7 +35,8 @@ def test_the_whole_folder_of_reports_comes_with_it(folder: Path, place: Path) ->
 
 
 def test_a_sites_folder_or_a_run_may_lie_beside_the_readers_key() -> None:
-    key, site = touched(Path("key.pub")), Path("archive/office").rename("office")
+    key = touched(Path("key.pub"))
+    site = Path("archive/office").rename("office")
     assert not came_with(site / "acceptance/record", key)
     assert came_with(site / "run", touched(site / "key.pub"))
     assert not came_with((site / "run").rename("run"), key)

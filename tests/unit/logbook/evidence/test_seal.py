@@ -288,7 +288,8 @@ def test_a_file_listed_twice_is_found(run: Path) -> None:
 
 def test_a_key_without_a_signer_signs_under_its_comment(tmp_path: Path, key: Path) -> None:
     """Without a usable comment, the name comes from the key's checksum."""
-    run, public = make_run(tmp_path / "run"), Path(f"{key}.pub")
+    run = make_run(tmp_path / "run")
+    public = Path(f"{key}.pub")
     assert seal(run, key, None) == verified(run).signer == verified(run, public).signer == "test"
     public.write_text(public.read_text().replace(" test", " two words"))
     signer = seal(run, key, None)

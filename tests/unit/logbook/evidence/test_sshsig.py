@@ -62,7 +62,8 @@ def key(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_openssh_accepts_what_we_sign(tmp_path: Path, kind: str) -> None:
     """A signature made here by any kind of key passes ssh-keygen -Y verify and our own verifier."""
     key = make_key(tmp_path / "id", *KINDS[kind])
-    armored, allowed = sshsig.sign(DATA, key), sshsig.allowed_signers(WHO, key)
+    armored = sshsig.sign(DATA, key)
+    allowed = sshsig.allowed_signers(WHO, key)
     assert openssh_verify(tmp_path, armored, allowed)
     assert not openssh_verify(tmp_path, armored, allowed, data=DATA + b"x")
     assert not openssh_verify(tmp_path, armored, allowed, who="somebody@example.org")
@@ -103,7 +104,8 @@ def test_a_throwaway_key_is_private(tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_every_changed_byte_of_a_signature_is_seen(key: Path) -> None:
     """No single byte of the signature file can change, go or come without the verifier saying so."""
-    armored, allowed = sshsig.sign(DATA, key), sshsig.allowed_signers(WHO, key)
+    armored = sshsig.sign(DATA, key)
+    allowed = sshsig.allowed_signers(WHO, key)
     for n in range(len(armored)):
         flipped = chr(ord(armored[n]) ^ 1)
         for tampered in (armored[:n] + flipped + armored[n + 1 :], armored[:n] + armored[n + 1 :]):
@@ -194,7 +196,8 @@ def test_an_unreadable_allowed_signers_file_is_no_permission(key: Path, line: st
 )
 def test_allowed_signers_may_look_as_openssh_allows(tmp_path: Path, key: Path, text: bytes) -> None:
     """Whatever an editor or a colleague left there: ssh-keygen finds the signer, and so do we."""
-    armored, line = sshsig.sign(DATA, key), sshsig.allowed_signers(WHO, key)
+    armored = sshsig.sign(DATA, key)
+    line = sshsig.allowed_signers(WHO, key)
     raw = text % {b"line": line.encode(), b"who": WHO.encode()}
     (tmp_path / "s.sig").write_text(armored)
     (tmp_path / "allowed").write_bytes(raw)
@@ -263,7 +266,8 @@ def test_an_agent_signs(tmp_path: Path, agent: Path) -> None:
         sshsig.sign(DATA, public)
     add_to_agent(key, "secret")
     for path in (public, key):
-        armored, allowed = sshsig.sign(DATA, path), sshsig.allowed_signers(WHO, path)
+        armored = sshsig.sign(DATA, path)
+        allowed = sshsig.allowed_signers(WHO, path)
         assert openssh_verify(tmp_path, armored, allowed)
         sshsig.verify(DATA, armored, allowed, WHO)
 
@@ -307,7 +311,8 @@ def test_ssh_keygen_gets_no_more_than_it_needs(tmp_path: Path, key: Path, monkey
 
 def test_without_ssh_keygen_it_is_named(tmp_path: Path, key: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A missing tool is no bad signature."""
-    armored, allowed = sshsig.sign(DATA, key), sshsig.allowed_signers(WHO, key)
+    armored = sshsig.sign(DATA, key)
+    allowed = sshsig.allowed_signers(WHO, key)
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(EvidenceError, match="install openssh-client") as caught:
         sshsig.verify(DATA, armored, allowed, WHO)
@@ -355,7 +360,8 @@ def unwire(data: bytes) -> list[bytes]:
 def test_a_signature_has_one_spelling(tmp_path: Path, kind: str) -> None:
     """What ssh-keygen passes over, a filled reserved field and more zeros before a number, is a change for us."""
     key = make_key(tmp_path / "id", *KINDS[kind])
-    armored, allowed = sshsig.sign(DATA, key), sshsig.allowed_signers(WHO, key)
+    armored = sshsig.sign(DATA, key)
+    allowed = sshsig.allowed_signers(WHO, key)
     blob = base64.b64decode("".join(armored.splitlines()[1:-1]))
     public, namespace, reserved, hashed, signature = unwire(blob[10:])
     algorithm, value = unwire(signature)
@@ -405,7 +411,8 @@ def test_a_file_that_is_no_key_is_refused(tmp_path: Path, key: Path) -> None:
 
 
 def test_a_dsa_key_is_refused(tmp_path: Path) -> None:
-    parameters, path = tmp_path / "parameters.pem", tmp_path / "id.pem"
+    parameters = tmp_path / "parameters.pem"
+    path = tmp_path / "id.pem"
     subprocess.run(["openssl", "dsaparam", "-out", parameters, "1024"], capture_output=True, check=True)
     subprocess.run(["openssl", "gendsa", "-out", path, parameters], capture_output=True, check=True)
     path.chmod(0o600)

@@ -24,7 +24,8 @@ def test_the_largest_guest_goes_first_to_the_most_room() -> None:
 
 
 def test_a_poor_placement_is_no_certain_shortage() -> None:
-    sizes, room = {"a": 3, "b": 3, "c": 2, "d": 2, "e": 2}, {"n1": 6, "n2": 6}
+    sizes = {"a": 3, "b": 3, "c": 2, "d": 2, "e": 2}
+    room = {"n1": 6, "n2": 6}
     assert unplaced(sizes, room)
     assert not never_placed(sizes, room)
 

@@ -32,7 +32,8 @@ def cluster(homes: dict[str, str], *rules: dict[str, str], gib: int = 4, used: i
     services = {sid: HaService("started", node, True) for sid, node in homes.items()}
     configured = Rules({f"r{number}": rule for number, rule in enumerate(rules)}, None, {sid: {} for sid in homes})
     guests = {sid: GuestRow(sid, "", node, "running", None, gib * GIB, used=used * GIB) for sid, node in homes.items()}
-    ha, memory = HaState(dict.fromkeys(NODES, Load(Size())), services, configured), (64 * GIB, 0)
+    ha = HaState(dict.fromkeys(NODES, Load(Size())), services, configured)
+    memory = (64 * GIB, 0)
     state = FailoverState(
         ha, guests, dict.fromkeys(NODES, memory), lambda sid: hardware({}), reserve=lambda node: (0, 0)
     )

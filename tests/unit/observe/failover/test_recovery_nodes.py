@@ -83,7 +83,8 @@ def test_group_acts_like_a_node_affinity(group: Mapping[str, str], nodes: str) -
 
 
 def test_partners_share_a_node_its_affinity_and_their_rivals() -> None:
-    guests, pair = {"vm:1": "n1", "vm:2": "n1"}, kept("positive", "vm:1,vm:2")
+    guests = {"vm:1": "n1", "vm:2": "n1"}
+    pair = kept("positive", "vm:1,vm:2")
     assert chosen(state(guests, pair)) == {"vm:1": "n2", "vm:2": "n2"}
     assert chosen(state(guests, pair, on("n3", "vm:2"))) == {"vm:1": "n3", "vm:2": "n3"}
     crowded = guests | {"vm:3": "n2", "vm:4": "n3", "vm:5": "n3"}

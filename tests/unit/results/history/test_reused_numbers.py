@@ -23,7 +23,8 @@ def after(*identities: str) -> History:
     """Return the history of runs that saw these identities of vm:101. The first one restored and timed both guests."""
     entries = []
     for number, identity in enumerate(identities):
-        past, sids = PastRun(f"r{number}", "2026-01-01", "accepted", {}), () if number else BOTH
+        past = PastRun(f"r{number}", "2026-01-01", "accepted", {})
+        sids = () if number else BOTH
         proofs = tuple(Proof(Cell("guest-restored", "", sid), past.at, past.run, "test") for sid in sids)
         times = RecoveryTimes(boots=dict.fromkeys(sids, Timed(5, 9)))
         seen = {"vm:101": identity, "vm:102": "same"} if identity else {}

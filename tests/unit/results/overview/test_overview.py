@@ -75,7 +75,8 @@ def test_the_metrics_say_when_and_what(tmp_path: Path) -> None:
         for family in families
         for each in family.samples
     }
-    berlin, new = ("berlin", "false"), ("new", "true")
+    berlin = ("berlin", "false")
+    new = ("new", "true")
     assert samples["pveha_last_proof_timestamp_seconds", *berlin] == datetime(2026, 3, 13, 12, tzinfo=UTC).timestamp()
     assert ("pveha_last_proof_timestamp_seconds", *new) not in samples
     assert samples["pveha_recovery_seconds", *berlin, "Recovery"] == 157.4

@@ -344,7 +344,8 @@ def test_what_only_some_tests_measured_is_marked() -> None:
 def test_the_slowest_recovery_counts() -> None:
     """A headline shows the worst guest of all tests with that role, against its own objective."""
     verdict = samples.run(rejected=True)[0]
-    master, other = headline(verdict, "CRM master"), headline(verdict, "losing a node")
+    master = headline(verdict, "CRM master")
+    other = headline(verdict, "losing a node")
     assert (master.verdict, master.figure, master.objective) == ("accepted", "3 min 12 s", "at most 4 min")
     assert master.about == "registry.internal.example.org, the worst of 6"
     assert (other.verdict, other.figure) == ("rejected", "more than 10 min")
@@ -494,7 +495,8 @@ def test_a_stopped_run_names_one_next_step() -> None:
     """The run, the test that it stopped and the later tests all leave that to the step with the command."""
     verdict, _, environment = samples.run()
     why = "somebody typed `pveha stop`"
-    stopped, later = endings._BY_ERROR["StopAsked"](message=why), RUN_ENDED()
+    stopped = endings._BY_ERROR["StopAsked"](message=why)
+    later = RUN_ENDED()
     assert stopped.remedy == later.remedy  # the terminal prints these as each test ends
     tests = [test for test in verdict["tests"] if "::" in test["id"]]
     for test, finding in zip(tests, (stopped, later), strict=True):

@@ -56,7 +56,8 @@ class Cluster:
     asked: Counter[str] = field(default_factory=Counter)
 
     def site(self, **more: Any) -> Site:
-        nodes, vms = [f"n{number + 1}" for number in range(self.count)], dict(enumerate(self.vms, 100))
+        nodes = [f"n{number + 1}" for number in range(self.count)]
+        vms = dict(enumerate(self.vms, 100))
         services = {f"vm:{vmid}": {"state": "started", "node": vm.node} for vmid, vm in vms.items() if vm.ha}
         busy = {service["node"] for service in services.values()}
         status = {"master_node": "n1", "timestamp": EPOCH, "service_status": services}
@@ -220,7 +221,8 @@ def test_link_takes_the_bridges_along_that_have_no_other_nics(
         "/nodes/n2/qemu/100/config": {"net0": "virtio=BC:24:11:00:00:01,bridge=vmbr0"},
     }
     forecast = what_if(Cluster([Vm("a", "n2")], replies=replies).site())
-    shared, own = row(forecast, "link", "0"), row(forecast, "link", "1")
+    shared = row(forecast, "link", "0")
+    own = row(forecast, "link", "1")
     assert (fates(shared), shared.single_point) == ({"a": "unreachable"}, single_point)
     assert (fates(own), own.single_point) == ({}, False)
 
@@ -317,7 +319,8 @@ def test_run_reads_only_the_lost_guests_and_each_only_once() -> None:
 def test_the_small_room_is_survived_and_the_large_one_is_a_single_point() -> None:
     layout = Layout(rooms={"north": ("n1", "n2", "n3"), "south": ("n4", "n5")})
     forecast = what_if(Cluster([Vm("erp", "n1"), Vm("vpn", "n4")], count=5).site(layout=layout))
-    north, south = row(forecast, "room", "north"), row(forecast, "room", "south")
+    north = row(forecast, "room", "north")
+    south = row(forecast, "room", "south")
     assert (north.single_point, fates(north)) == (True, {"erp": "stops", "vpn": "stops"})
     assert (south.single_point, fates(south)) == (False, {"vpn": "restarts"})
 

@@ -21,7 +21,8 @@ TARGETS = {"cluster": "pve1", "node": "pve1", "guest": "vm:101"}
 
 @pytest.mark.parametrize("kind", sorted(DRY_RUNS))
 def test_the_arguments_fit_the_verb(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    dry_run, calls = DRY_RUNS[kind], []
+    dry_run = DRY_RUNS[kind]
+    calls = []
 
     def make(*args: Any, **kwargs: Any) -> Any:
         calls.append(signature(dry_run.make).bind(*args, **kwargs).arguments)

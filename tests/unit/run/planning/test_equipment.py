@@ -41,7 +41,8 @@ class Rack:
         agent: str = "",
         may_switch: bool | None = None,
     ) -> None:
-        self._replies, self._agent = replies or {}, agent
+        self._replies = replies or {}
+        self._agent = agent
         self._access = BmcAccess("pveha", "ReadOnly", may_switch, None)
         self.asked: list[tuple[str, str]] = []
         """Which node has asked which node's BMC or PDU."""

@@ -28,7 +28,8 @@ def steps(place: Path, purpose: str = "night", *, only_due: bool = False, **give
     """Return the steps for a session with these options, and its consent, which needs a second signature."""
     text = (ROOT / "inventories" / "example-prod.yml").read_text()
     text = text.replace("  # approval:", "  approval: {file: plan.json.approval, allowed_signers: approvers} #")
-    inventory, option = load(place / "site.yml", text.encode()), Options(**given)
+    inventory = load(place / "site.yml", text.encode())
+    option = Options(**given)
     config: Any = SimpleNamespace(
         option=option,
         getoption=lambda name: getattr(option, name[2:].replace("-", "_")),

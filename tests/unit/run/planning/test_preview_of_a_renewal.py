@@ -28,6 +28,7 @@ def test_a_standing_or_wider_consent_needs_the_whole_plan(
     lab.blocks["consent"] = CONSENT | {"targets": ["pve1"]}
     preview: Any = object.__new__(Preview)
     preview._inventory, preview._findings = lab.inventory(), SimpleNamespace(gaps={})
-    preview._proposes_consent, preview._standing_window = True, standing
+    preview._proposes_consent = True
+    preview._standing_window = standing
     preview._proposal = SimpleNamespace(**{"targets": ("pve1",), "faults": ("power",)} | proposed)
     assert preview.may_narrow is may_narrow

@@ -13,7 +13,8 @@ from tests.unit.run.selection.test_order import breaking
 
 REBOOT = "suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]"
 POWER = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
-FIRST, SECOND = Pin("pve1", emptied=True), Pin("pve2", emptied=True, moves=("vm:102",))
+FIRST = Pin("pve1", emptied=True)
+SECOND = Pin("pve2", emptied=True, moves=("vm:102",))
 
 
 def on(pin: Pin, name: str = "later", event: str | None = None) -> Any:

@@ -163,7 +163,9 @@ def test_a_failed_restore_outweighs_older_proofs(runs: list[str], stops: bool) -
 
 
 def test_a_night_repeats_a_failed_restore_if_the_loss_of_a_node_waits_for_it() -> None:
-    restore, reboot, loss = LADDER[0], LADDER[3], LADDER[4]
+    restore = LADDER[0]
+    reboot = LADDER[3]
+    loss = LADDER[4]
     history = History(failed={restore.id: (next(one for one in CODES if one.name == "restore-failed")(),)})
     assert to_repeat([restore, loss], history, requires_restore=True) == [restore]
     assert to_repeat([restore, reboot], history, requires_restore=True) == to_repeat([restore, loss], history) == []
@@ -197,7 +199,8 @@ def test_a_repetition_is_left_out_only_if_all_that_it_repeats_is_selected() -> N
         return test
 
     rolling = named("rolling", "maintenance", "clean-reboot", repeats=("reboot", "drain"))
-    reboot, drain = named("reboot", "clean-reboot"), named("drain", "maintenance")
+    reboot = named("reboot", "clean-reboot")
+    drain = named("drain", "maintenance")
     assert repeated([rolling, reboot, drain]) == [rolling]
     assert repeated([rolling, reboot]) == []
     physical = named("physical", "mains-cut", "cord-pulled", repeats=("loss",))

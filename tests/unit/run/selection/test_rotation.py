@@ -84,7 +84,8 @@ def restores(tmp_path: Path) -> Any:
         restarting: tuple[str, ...] = (),
         **backup: Any,
     ) -> list[str]:
-        lab, restore = Lab(tmp_path), {"ids": [9000, 9009], "storage": "local"}
+        lab = Lab(tmp_path)
+        restore = {"ids": [9000, 9009], "storage": "local"}
         if budget:
             restore["budget"] = budget
         lab.blocks["guests"] = [{"id": sid, "tier": tier} for sid, tier in TIERS.items()]

@@ -30,9 +30,12 @@ class Candidate:
     def __init__(self, place: str, kind: str, event: str = "", **params: str) -> None:
         target = "-".join(params.values())
         vars(self).update(vars(stand_in(Declared(breaks=(kind,)), params)))
-        self.id, self.place, self.role = f"suites/{place}[{target}]", place, params.get("victim", "")
+        self.id = f"suites/{place}[{target}]"
+        self.place = place
+        self.role = params.get("victim", "")
         self.item = SimpleNamespace(path=SUITES / place.partition("::")[0])
-        self.event, self.fixtures = f"{event}[{target}]" if event else None, {event}
+        self.event = f"{event}[{target}]" if event else None
+        self.fixtures = {event}
 
     def row(self, why: Finding) -> dict[str, Any]:
         return left_out.row(self.id, "", why)
@@ -71,7 +74,8 @@ def test_an_own_fault_must_be_listed_in_the_consent_unless_a_new_one_is_asked_fo
 
 
 def test_only_a_run_that_ends_with_the_record_leaves_out_a_restore_without_room(tmp_path: Path) -> None:
-    lab, no_room = Lab(tmp_path), {RESTORES[1]: left_out.NOT_GRANTED(kind="room")}
+    lab = Lab(tmp_path)
+    no_room = {RESTORES[1]: left_out.NOT_GRANTED(kind="room")}
     assert RESTORES[1] not in selected(lab, Request(acceptance.WHOLE), no_room)[0]
     assert RESTORES[1] in selected(lab, Request(replace(acceptance.WHOLE, ends_with_record=False)), no_room)[0]
 

@@ -31,7 +31,8 @@ from tests.unit.run.selection.test_hazards import found
 from tests.unit.run.selection.test_order import breaking, watchdog_test
 
 CUT = breaking("cut", "partition", victim="other-1")
-FIRST, SECOND = watchdog_test(), watchdog_test("other-2")
+FIRST = watchdog_test()
+SECOND = watchdog_test("other-2")
 EITHER = ["pve1", "pve2"]
 TRIED_ON_PVE1 = History(agenda=Agenda(tried_watchdogs=frozenset({"pve1"})))
 UNSEEN = Code("reset-not-seen", "we can't tell whether the node was reset", "Repeat the test", "unknown")()

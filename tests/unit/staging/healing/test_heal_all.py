@@ -82,7 +82,8 @@ def test_a_heal_that_fails_releases_only_the_lease_of_its_dead_run(
     monkeypatch: pytest.MonkeyPatch, run: str, is_released: bool
 ) -> None:
     """The dead run may have had another host name, as in a container. The other run has begun during the heal."""
-    place, released = Place(monkeypatch), []
+    place = Place(monkeypatch)
+    released = []
 
     def fail(*_: object, **how: object) -> None:
         place.holder = LeaseHolder(run, "another.example", 1, 0)

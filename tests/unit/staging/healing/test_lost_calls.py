@@ -46,7 +46,8 @@ def test_a_guest_that_was_stopped_on_purpose_does_not_end_a_fault(monkeypatch, b
 
 @pytest.mark.parametrize(("errors", "stays"), [(1, True), (2, False)])
 def test_a_guest_that_powered_itself_off_stays_off(monkeypatch, errors, stays):
-    there, watching = replace(FOUND, guests={**FOUND.guests, "vm:107": "stopped@n1"}), observer(guests=())
+    there = replace(FOUND, guests={**FOUND.guests, "vm:107": "stopped@n1"})
+    watching = observer(guests=())
     monkeypatch.setattr(traces, "power_offs", lambda *_: [("107", 110)])
     fail_once(monkeypatch, traces, "power_offs", times=errors)
     assert attribution.as_people_left_it(watching, FOUND, there).site == (there if stays else FOUND)
@@ -93,7 +94,8 @@ def test_no_network_is_strained_after_a_signal(monkeypatch, ring):
 
 
 def test_no_loss_is_announced_after_a_signal(monkeypatch):
-    watching, calls = fake_observer(), []
+    watching = fake_observer()
+    calls = []
     monkeypatch.setattr(guard, "call", lambda *given, **more: calls.append(given))
     monkeypatch.setattr(guard, "measured", lambda history: None)
     monkeypatch.setattr(guard, "Forecaster", lambda *_: None)
@@ -108,7 +110,8 @@ def test_no_loss_is_announced_after_a_signal(monkeypatch):
 @pytest.mark.slow
 def test_one_lost_call_at_the_end_of_the_removal_leaves_nothing(monkeypatch):
     played = Played()
-    before, guests = played.contents(), played.lay_out("pve1")
+    before = played.contents()
+    guests = played.lay_out("pve1")
     create(played.observer, guests, RUN)
     fail_once(monkeypatch, type(played.site.nodes["pve1"].disk), "remove")
     assert (remove(played.observer, guests, RUN), played.contents()) == ([], before)

@@ -41,7 +41,8 @@ class Healer:
     """Asks a site for repairs. ``asked`` lists the requests that the cluster got."""
 
     def __init__(self, tasks: tuple[RunningTask, ...] = (), lrm_reports: bool = True) -> None:
-        self.clock, self.asked = ManualClock(0), list[str]()
+        self.clock = ManualClock(0)
+        self.asked = list[str]()
         lrms = {"pve1": Lrm("active", "active", 0)} if lrm_reports else {}
         cluster = dict(
             running_tasks=tasks,
@@ -98,7 +99,8 @@ def test_what_other_people_stopped_stays_stopped() -> None:
 
 def test_each_is_asked_for_at_most_once_a_minute() -> None:
     """While a request is under way it is not made again, from the first moment of a clock on."""
-    healer, asked = Healer(), dict[str, _LastRequest]()
+    healer = Healer()
+    asked = dict[str, _LastRequest]()
     now = replace(FOUND, services={"vm:101": "stopped@pve1"}, guests={**FOUND.guests, "vm:101": "stopped@pve1"})
     for second in range(0, 125, 5):
         healer.clock.seconds = second
@@ -111,7 +113,9 @@ def test_a_guest_that_cannot_move_alive_is_relocated_if_that_is_allowed(
     allowed: bool, third: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """HA recovered it elsewhere, and migrations home fail: after two it is stopped for one, once."""
-    healer, asked, read = Healer(), dict[str, _LastRequest](), list[object]()
+    healer = Healer()
+    asked = dict[str, _LastRequest]()
+    read = list[object]()
     monkeypatch.setattr(Restarts, "before_stop", lambda _, places: read.append((places, len(healer.asked))))
     away = replace(FOUND, services={"vm:101": "started@pve2"}, guests={**FOUND.guests, "vm:101": "running@pve2"})
     for second in range(0, 245, 5):
@@ -123,7 +127,8 @@ def test_a_guest_that_cannot_move_alive_is_relocated_if_that_is_allowed(
 
 def test_a_guest_that_keeps_leaving_its_home_is_never_relocated() -> None:
     """Its migrations work, so a restart would gain nothing."""
-    healer, asked = Healer(), dict[str, _LastRequest]()
+    healer = Healer()
+    asked = dict[str, _LastRequest]()
     away = replace(FOUND, services={"vm:101": "started@pve2"}, guests={**FOUND.guests, "vm:101": "running@pve2"})
     for step, now in enumerate([away, FOUND] * 4):
         healer.clock.seconds = step * 35
@@ -133,7 +138,8 @@ def test_a_guest_that_keeps_leaving_its_home_is_never_relocated() -> None:
 
 def test_a_guest_that_had_to_be_started_first_is_moved_alive() -> None:
     """What it was asked for besides does not count as a way home."""
-    healer, asked = Healer(), dict[str, _LastRequest]()
+    healer = Healer()
+    asked = dict[str, _LastRequest]()
     for minute, state in enumerate(("error", "stopped", "started")):
         healer.clock.seconds = minute * 65
         guest = "running@pve2" if state == "started" else "stopped@pve2"

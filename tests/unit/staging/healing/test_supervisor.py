@@ -27,7 +27,8 @@ print(supervisor._process.pid, flush=True)
 sys.stdin.readline()
 """
 """A run that has closed its end of the socket, and lives on until it is told."""
-SOON, LONG = 3.0, 60.0
+SOON = 3.0
+LONG = 60.0
 """Real seconds: a supervisor that waited for nothing would have ended in the first; no result depends on the second."""
 
 
@@ -76,7 +77,8 @@ def test_what_ends_the_run_leaves_the_supervisor_alone(tmp_path: Path) -> None:
             assert not any(name.encode() in (there / "environ").read_bytes() for name in COOKIE)
             assert os.getsid(process) == process != os.getsid(run.pid)
             asked = subprocess.run(["sh", "-c", "echo -900 > /proc/self/oom_score_adj"], check=False, stderr=pipe)
-            allowed, waited = asked.returncode == 0, 0.0
+            allowed = asked.returncode == 0
+            waited = 0.0
             while allowed and not is_spared(there) and waited < LONG:
                 waited += SOON
                 select.select([supervisor], [], [], SOON)  # it is starting; then it waits for the run
