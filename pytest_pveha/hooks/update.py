@@ -11,6 +11,7 @@ from pytest_pveha.errors import PreflightRefused, PvehaError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import suite_tests
+from pytest_pveha.observe.state.at_the_end import WhatDiffers
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.results.report.watched_update import result_of
 from pytest_pveha.run.current import OPEN_RUN, open_run
@@ -114,6 +115,9 @@ class UpdateSession(Steering):
 
     def when_cleared(self) -> None:
         self._rollout.note_harm()
+
+    def when_compared(self, left: Snapshot, comparison: WhatDiffers) -> None:
+        self._rollout.note_losses(left, comparison)
 
     def to_compare(self, found: Snapshot) -> Snapshot:
         return without_scheduling(found) if rebalancing.last_state(self._rollout.run.journal.lines) else found

@@ -731,6 +731,7 @@ class Run:
         elif closing.has_changed_site(lines):
             left, comparison = self._compare_until_healed()
             comparison, late_losses = closing.sort_losses(comparison, lines, self.declared.levels)
+            self.steering.when_compared(left, comparison)
         else:
             left, comparison = self._compare(hit=None)
             comparison = closing.as_work_of_others(comparison)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from pytest_pveha.observe.state.at_the_end import WhatDiffers
 from pytest_pveha.observe.state.settings import IN_MAINTENANCE, NOTHING
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.run.assignment import TakenOver
@@ -28,6 +29,9 @@ class Steering:
 
     def when_cleared(self) -> None:
         """The run has undone what it could, and has asked the moved guests for the last time."""
+
+    def when_compared(self, left: Snapshot, comparison: WhatDiffers) -> None:
+        """The run has compared the site for the last time."""
 
     def to_compare(self, found: Snapshot) -> Snapshot:
         """Return the state with which the run's end is compared."""

@@ -42,7 +42,7 @@ STATES: Final = {
     UNPROVEN: "not proven, so production stays away",
     PROVEN: "updated and proven, but production isn't back",
     DONE: "updated and proven",
-    HARMFUL: "not proven, because a guest failed on it after its proof",
+    HARMFUL: "not proven, because a guest, a storage or a service failed on it after its proof",
 }
 """How far a steered update has come on a node, in words."""
 FINISHED: Final = (DONE, CURRENT)

@@ -11,6 +11,8 @@ from pytest_pveha.handles.nodes import boot, software
 from pytest_pveha.logbook.journal import of_kind
 from pytest_pveha.logbook.kinds import GateLine, LineData, NodeUpdate, Trial
 from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.observe.state.at_the_end import WhatDiffers
+from pytest_pveha.observe.state.snapshot import Snapshot, lost_storages
 from pytest_pveha.readiness.check import with_guards_counting
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.update import node_facts, proof
@@ -186,8 +188,20 @@ class Rollout:
 
     def note_harm(self) -> None:
         """Withdraw the proof of each updated node on which a guest or a trial has failed since."""
-        for node in self.run.stage.harmed_on.intersection(self.record.in_state(PROVEN, DONE)):
-            self._set(replace(self.record.nodes[node], state=HARMFUL))
+        self._withdraw_proofs(self.run.stage.harmed_on)
+
+    def note_losses(self, left: Snapshot, comparison: WhatDiffers) -> None:
+        """Withdraw the proof of each updated node that ends the run without a storage in use, a service or a mount."""
+        nodes = {finding.subject for finding in comparison.lost.values()}
+        for node, storages in self.run.found.storages.items():
+            if set(lost_storages({node: storages}, left.storages)).intersection(comparison.unhealed):
+                nodes.add(node)
+        self._withdraw_proofs(nodes)
+
+    def _withdraw_proofs(self, nodes: Collection[str]) -> None:
+        for node in self.record.in_state(PROVEN, DONE):
+            if node in nodes:
+                self._set(replace(self.record.nodes[node], state=HARMFUL))
 
     def _set(self, row: NodeUpdate) -> None:
         self.record = self.record.with_row(row)
