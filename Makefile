@@ -32,8 +32,8 @@ help:
 	@echo "make demo-quick  only the six classic tests on one node (half of that)"
 	@echo "make demo-night  all suites on a larger site (a few minutes)"
 	@echo "make test      lint, types, and the quick tests (TESTERS=$(TESTERS) at the same time)"
-	@echo "make proof     kept seeds, histories, planted defects and killed runs, then new seeds, for MINUTES=$(MINUTES); SEED=N plays one"
-	@echo "               seed, HISTORY=N one history, and TESTS=PATH one file or folder"
+	@echo "make proof     kept seeds, histories, planted defects and killed runs, then new seeds, for MINUTES=$(MINUTES); it goes on"
+	@echo "               where it last stopped. SEED=N plays one seed, HISTORY=N one history, and TESTS=PATH all of one file or folder"
 	@echo "make test-seeds  only the kept seeds, histories and interruptions, each of which has found a bug"
 	@echo "make test-all  everything: before a release, as root (a night)"
 	@echo "make test-safeguards  remove each safeguard in turn, and show that make test notices it (a few minutes)"
@@ -142,6 +142,8 @@ bench: $(VENV)/dev.stamp
 
 PROOF := reports/proof
 MINUTES ?= 60
+# Only a proof of all tests takes part in the round.
+ROUND := $(if $(filter tests,$(TESTS)),--round=reports/proof-round.json)
 # The cases of one killed run share a worker. The tests run in their order, so the most important ones come first.
 PROVE = PROOF_TABLES=$(CURDIR)/$(PROOF) $(PYTEST) --timeout=0 -rfE -n $(TESTERS) --dist loadgroup --no-loadscope-reorder
 THEN_TABLES = status=$$?; $(BIN)/python benchmarks/tables.py $(PROOF); exit $$status
@@ -153,7 +155,7 @@ else ifdef HISTORY
 	HISTORY=$(HISTORY) $(PYTEST) tests/proof/generated/histories/test_histories.py::test_history
 else
 	@rm -rf $(PROOF) && mkdir -p $(PROOF)
-	$(PROVE) $(TESTS) -m proof --minutes=$(MINUTES); $(THEN_TABLES)
+	$(PROVE) $(TESTS) -m proof --minutes=$(MINUTES) $(ROUND); $(THEN_TABLES)
 endif
 
 test-night: test-programs $(VENV)/dev.stamp

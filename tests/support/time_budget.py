@@ -1,5 +1,7 @@
 """``--minutes N`` plays the most important cases first, ends in time, and says what it played and what it left out.
 
+With ``--round FILE`` it leaves out what earlier proofs of the same round have played.
+
 PYTEST_DONT_REWRITE, because other modules import this plugin first.
 """
 
@@ -10,16 +12,24 @@ import secrets
 import time
 from collections import Counter, defaultdict
 from itertools import chain, zip_longest
+from pathlib import Path
 from random import Random
 
 import pytest
+lazy from xdist.workermanage import WorkerController
+
+from tests.support import proof_round
 
 LEFT_OUT = "the time is over"
 EQUAL = "its history equals that of"
 """Begins the reason for skipping a case that needn't be played."""
 
 PARTS = {
-    "kept seeds": ("tests/proof/generated/test_cases.py::test_case", "tests/proof/variants/test_defects_table.py"),
+    "kept seeds": (
+        "tests/proof/generated/test_cases.py::test_case",
+        "tests/proof/variants/test_defects_table.py",
+        "tests/proof/crash/test_interruptions.py::test_kept_interruption",
+    ),
     "histories": ("tests/proof/generated/histories/",),
     "planted defects": ("tests/proof/mutants/test_planted_defects.py", "tests/proof/mutants/test_spared.py"),
     "kill cases": ("tests/proof/crash/", "tests/simulated/run/update/test_killed_updates.py"),
@@ -27,6 +37,8 @@ PARTS = {
     "other scenarios": ("",),
 }
 """Part → the beginnings of its test ids. The first four come in this order, and the last two share the rest."""
+_IN_ROUNDS = ("planted defects", "kill cases", "other scenarios")
+"""Every proof plays the other parts."""
 _REST = 0.1
 """The least part of the time that is left for the last two. On a slow machine the kill cases would take it all."""
 
@@ -44,6 +56,7 @@ _KILLS_END = "PROOF_KILLS_END"
 _CUT = "PROOF_CUT"
 _SEED = "PROOF_SEED"
 """The environment gives these to xdist's workers, and to the runs that fork."""
+_SELECTED = pytest.StashKey[list[str]]()
 
 
 def kills_are_over() -> bool:
@@ -72,6 +85,7 @@ def part_of(test_id: str) -> str:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--minutes", type=float, help="end within that time, and fill what is left of it with new seeds")
+    parser.addoption("--round", type=Path, metavar="FILE", help="with --minutes: go on with the round in that file")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -96,20 +110,34 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Shuffle each part, so that a short proof leaves out other cases each time."""
+    """Leave out what the round has done, and shuffle each part. Cases that failed last time come first in theirs."""
     if not (minutes := config.getoption("minutes")):
         items[:] = [item for item in items if {"new_seed", "new_history"}.isdisjoint(getattr(item, "fixturenames", ()))]
         return
     parts = {part: defaultdict(list) for part in PARTS}
+    path = config.getoption("round")
+    so_far = proof_round.Round.read(path) if path else proof_round.Round()
+    config.hook.pytest_deselected(items=[item for item in items if item.nodeid in so_far.done])
     for item in items:
+        if item.nodeid in so_far.done:
+            continue
         group = item.get_closest_marker("xdist_group")
         parts[part_of(item.nodeid)][group.args if group else item.nodeid].append(item)
     if parts["new seeds"]:
         os.environ[_KILLS_END] = str(float(os.environ[_ENDS]) - _REST * _seconds_to_begin(minutes))
     chance = Random(os.environ[_SEED])
-    *first, seeds, others = (chance.sample(list(groups.values()), len(groups)) for groups in parts.values())
+    shuffled = [chance.sample(list(groups.values()), len(groups)) for groups in parts.values()]
+    for groups in shuffled:
+        groups.sort(key=lambda group: so_far.failed.isdisjoint(item.nodeid for item in group))
+    *first, seeds, others = shuffled
     ordered = chain(*first, *zip_longest(seeds, others, fillvalue=[]))
     items[:] = [item for group in ordered for item in group]
+    config.stash[_SELECTED] = [item.nodeid for item in items]
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_node_collection_finished(node: WorkerController, ids: list[str]) -> None:
+    node.config.stash[_SELECTED] = ids
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -122,20 +150,32 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    if not config.getoption("minutes"):
+    if not config.getoption("minutes") or hasattr(config, "workerinput"):
         return
     counts = {part: Counter[str]() for part in PARTS}
+    ids = defaultdict[str, set[str]](set)
     for outcome in ("passed", "xfailed", "failed", "error", "skipped"):
         for report in terminalreporter.stats.get(outcome, ()):
-            counts[part_of(report.nodeid)][_column(outcome, report)] += 1
+            column = _column(outcome, report)
+            counts[part_of(report.nodeid)][column] += 1
+            ids[column].add(report.nodeid)
     del counts["new seeds"]["left out"]  # there are always more of them
     columns = ("passed", "failed as expected", "failed", "equal to another", "skipped", "left out")
     terminalreporter.section("what the proof played")
     terminalreporter.line(f"{'':16}" + "".join(f"  {column}" for column in columns))
     for part, count in counts.items():
         terminalreporter.line(f"{part:16}" + "".join(f"  {count[column]:{len(column)}}" for column in columns))
-    terminalreporter.line("`make test-all` plays what was left out, and the tests that are marked `night`.")
-    terminalreporter.line(f"To repeat this order and these new seeds, set {_SEED}={os.environ[_SEED]}.")
+    if (path := config.getoption("round")) and _SELECTED in config.stash:
+        terminalreporter.line(_advance_round(path, config.stash[_SELECTED], ids))
+    terminalreporter.line("`make test-all` plays all cases, and the tests that are marked `night`.")
+    terminalreporter.line(f"To repeat these new seeds, set {_SEED}={os.environ[_SEED]}.")
+
+
+def _advance_round(path: Path, selected: list[str], ids: dict[str, set[str]]) -> str:
+    """``ids`` has the cases of each column of the summary."""
+    of_round = {test_id for test_id in selected if part_of(test_id) in _IN_ROUNDS}
+    done = ids["passed"] | ids["failed as expected"] | ids["equal to another"] | ids["skipped"]
+    return proof_round.advance(path, selected=of_round, done=done & of_round, failed=ids["failed"] & of_round)
 
 
 def _column(outcome: str, report: pytest.TestReport) -> str:

@@ -1,13 +1,16 @@
 """The proof plays its parts in order, begins nothing when its time is over, and says what it left out."""
 
 import os
+import re
 import time
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from tests.simulated.run.update.update_kit import until
 from tests.support import time_budget, warm_start
+from tests.support.proof_round import Round, advance
 from tests.support.whole_run import ROOT
 
 CASES = """
@@ -29,6 +32,16 @@ def test_cell(cell):
         pytest.skip(EQUAL)
 
 def test_without_group(): pass
+"""
+OTHERS = """
+import os, pytest
+from tests.support.time_budget import LEFT_OUT
+
+@pytest.mark.parametrize("name", "abc")
+def test_other(name):
+    assert name not in os.environ.get("FAILING", "")
+    if name in os.environ.get("CUT_OFF", ""):
+        pytest.skip(LEFT_OUT)
 """
 
 
@@ -81,6 +94,46 @@ def test_new_seeds_go_on_when_the_time_for_kill_cases_is_over(prove):
 @pytest.mark.slow
 def test_without_a_time_there_are_no_new_seeds(prove):
     prove().assert_outcomes(passed=4, skipped=1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("workers", ["-n0", "-n1"])
+def test_successive_proofs_play_each_case_once_and_the_kept_seeds_always(prove, workers):
+    options = ("--minutes=1", "--round=round.json", workers, "--dist=loadgroup", "--no-loadscope-reorder")
+    first = prove(*options, ends="PROOF_ENDS")
+    first.stdout.fnmatch_lines(["Round 1 has played 2 of its 4 cases. *"])
+    second = prove(*options)
+    second.stdout.fnmatch_lines(["Round 1 has played 4 of its 4 cases. * a new round."])
+    assert table(second)["kept seeds"] == [1, 0, 0, 0, 0, 0]
+    assert table(second)["kill cases"] == [1, 0, 0, 0, 0, 0]
+    assert table(second)["other scenarios"] == [1, 0, 0, 0, 0, 0]
+    assert Round.read(Path("round.json")) == Round(number=2)
+
+
+@pytest.mark.slow
+def test_a_case_that_failed_or_was_cut_off_is_played_again(prove, pytester, monkeypatch):
+    def others_played():
+        result = prove("--minutes=1", "--round=round.json")
+        return re.findall(r"::test_other\[(.)\] [A-Z]+ ", result.stdout.str())
+
+    pytester.makepyfile(**{"tests/test_others": OTHERS})
+    monkeypatch.setenv("FAILING", "b")
+    monkeypatch.setenv("CUT_OFF", "c")
+    assert sorted(others_played()) == ["a", "b", "c"]
+    monkeypatch.delenv("CUT_OFF")
+    assert others_played() == ["b", "c"]
+    monkeypatch.delenv("FAILING")
+    first, *others = others_played()  # the failure hasn't held up the next round
+    assert first == "b"
+    assert sorted(others) == ["a", "c"]
+    assert Round.read(Path("round.json")) == Round(number=3)
+
+
+def test_a_case_without_a_result_keeps_the_round_open(tmp_path):
+    """Ctrl-C leaves such cases. One that fails in its teardown has also passed."""
+    path = tmp_path / "round.json"
+    advance(path, selected={"passes", "teardown", "never"}, done={"passes", "teardown"}, failed={"teardown"})
+    assert Round.read(path) == Round(number=1, done={"passes"}, failed={"teardown"})
 
 
 @pytest.mark.parametrize("minutes", [1, 5, 60])
