@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterator
 from contextlib import suppress
@@ -26,6 +25,7 @@ from pytest_pveha.logbook.evidence.manifest import (
     digest,
     is_plain_file,
 )
+from pytest_pveha.logbook.stored_files import stored_record
 from pytest_pveha.terms.completeness import Completeness, State
 
 RECORD_NAME: Final = re.compile(r"(\d{8}T\d{6}Z)(?:-(\d+))?")
@@ -72,7 +72,7 @@ def read_record(folder: Path, inventory: InventoryFile) -> EarlierRecord | None:
     with suppress(OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError, EvidenceError):
         if check_sealed_files(folder):
             return None
-        content = json.loads((folder / RECORD).read_bytes())
+        content = stored_record(folder)
         if (content["cluster"], content["simulated"]) != (inventory.model.cluster.name, inventory.simulated):
             return None
         exceptions = tuple(_exceptions(content))
@@ -93,7 +93,7 @@ def read_record(folder: Path, inventory: InventoryFile) -> EarlierRecord | None:
 def why_not_continued(folder: Path) -> str:
     """Return the line for the terminal about a newest record that ``read_record`` can't use."""
     with suppress(OSError, ValueError, TypeError, RecursionError):
-        if not check_sealed_files(folder) and "completeness" not in json.loads((folder / RECORD).read_bytes()):
+        if not check_sealed_files(folder) and "completeness" not in stored_record(folder):
             return f"The record {folder} is too old to be continued, so this one begins anew."
     return f"NOT CONTINUED: {folder} is no intact record of this cluster, so no exception lasts"
 

@@ -17,6 +17,7 @@ from pytest_pveha.logbook.evidence.manifest import MANIFEST, SIGNATURE, digest, 
 from pytest_pveha.logbook.journal import read
 from pytest_pveha.logbook.kinds import RunOpen
 from pytest_pveha.logbook.later_heals import was_healed
+from pytest_pveha.logbook.stored_files import stored_verdict
 from pytest_pveha.results.comparison.changes import opening
 from pytest_pveha.results.history import History, history
 from pytest_pveha.results.history.entry import HistoryEntry
@@ -32,7 +33,7 @@ from pytest_pveha.terms.words import word
 def read_run(site: Path, entry: HistoryEntry) -> SourceRun:
     """Return the run of that entry, from its folder in ``site``."""
     path = site / entry.folder
-    verdict = mapping(json.loads((path / "verdict.json").read_bytes())) if entry.sealed else {}
+    verdict = stored_verdict(path) if entry.sealed else {}
     opened = opening(path)
     found = FoundSite.from_json(mapping(opened.pop("site", None)))
     run = SourceRun(

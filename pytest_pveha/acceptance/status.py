@@ -25,6 +25,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.objectives import as_json
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.logbook.journal import read
+from pytest_pveha.logbook.stored_files import stored_verdict
 from pytest_pveha.results.history.entry import entry
 from pytest_pveha.results.history.present_site import CheckAnswer, PresentSite
 from pytest_pveha.results.history.runs import Tell
@@ -104,7 +105,7 @@ def status_with(reports: Path, inventory: InventoryFile, present: PresentSite, n
 def status_after(folder: Path, inventory: InventoryFile, present: PresentSite | None, now: datetime) -> Status:
     """Return what ``read_status`` will return once the run in that folder is sealed. That needs its verdict."""
     reports = folder.parents[1]
-    verdict = json.loads((folder / "verdict.json").read_bytes())
+    verdict = stored_verdict(folder)
     this_run = read_run(folder.parent, entry(folder.name, read(folder / "journal.jsonl"), Verdict.from_json(verdict)))
     present = _or_last_look(reports, inventory, present)
     runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs, every=False)

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
-import hashlib
 import json
 import logging
 import os
@@ -21,7 +20,6 @@ import re
 import threading
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from datetime import datetime
 from io import BytesIO
 from pathlib import Path
@@ -32,8 +30,13 @@ from pydantic_core import from_json
 
 from pytest_pveha.clock import Clock
 from pytest_pveha.errors import EvidenceError, SiteBusy, Unrecorded
+from pytest_pveha.logbook import upgrade
 from pytest_pveha.logbook.kinds import KINDS, LineData, Note, RunOpen
 from pytest_pveha.logbook.kinds import Write as Write
+from pytest_pveha.logbook.line import Line as Line
+from pytest_pveha.logbook.line import canonical_json as canonical_json
+from pytest_pveha.logbook.line import digest as digest
+from pytest_pveha.logbook.line import with_sum
 from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.whole_files import LARGEST, sync_folder
 
@@ -47,39 +50,9 @@ FIRST: Final = "0" * 64
 _KEYS: Final = frozenset({"data", "kind", "mono", "prev", "schema", "seq", "sum", "test", "utc"})
 _HEX: Final = re.compile(r"[0-9a-f]{64}\Z", re.ASCII)
 
-_ENCODER: Final = json.JSONEncoder(sort_keys=True, separators=(",", ":"), ensure_ascii=False, allow_nan=False)
 _UTC: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z\Z", re.ASCII)
 _verified: Final[deque[tuple[str, str]]] = deque(maxlen=16)
 """The first ``prev`` and the digest of the journals that were verified last. A run's end reads its own five times."""
-
-
-@dataclass(frozen=True, slots=True)
-class Line:
-    """One line of the journal."""
-
-    schema: int
-    seq: int
-    prev: str
-    mono: int
-    utc: str
-    kind: str
-    test: str | None
-    data: dict[str, Any]
-
-    def encode(self) -> bytes:
-        """Return the line's bytes in the file, with the checksum and without the newline."""
-        plain = {
-            "data": self.data,
-            "kind": self.kind,
-            "mono": self.mono,
-            "prev": self.prev,
-            "schema": self.schema,
-            "seq": self.seq,
-            "test": self.test,
-            "utc": self.utc,
-        }
-        encoded = canonical_json(plain)
-        return _with_sum(encoded, digest(encoded))
 
 
 def of_kind[D: LineData](lines: Iterable[Line], model: type[D]) -> Iterator[tuple[Line, D]]:
@@ -87,27 +60,6 @@ def of_kind[D: LineData](lines: Iterable[Line], model: type[D]) -> Iterator[tupl
     for line in lines:
         if line.kind == model.KIND:
             yield line, model.from_json(line.data)
-
-
-def canonical_json(value: object) -> bytes:
-    """Return the value as JSON in UTF-8, with sorted keys and without spaces.
-
-    A lone surrogate becomes ``?``: it stands for a byte of a node's output that was not UTF-8. NaN and infinities raise
-    ValueError.
-    """
-    return _ENCODER.encode(value).encode("utf-8", "replace")
-
-
-def _with_sum(line: bytes, checksum: str) -> bytes:
-    """Insert the key ``sum`` into an encoded line, at its sorted position before ``test``."""
-    # the last such key is the line's own: ``data`` comes first, and quotes within strings are escaped
-    head, key, tail = line.rpartition(b',"test":')
-    return b"".join((head, b',"sum":"', checksum.encode(), b'"', key, tail))
-
-
-def digest(line: bytes) -> str:
-    """Return the SHA-256 of a line without its newline, in hexadecimal."""
-    return hashlib.sha256(line).hexdigest()
 
 
 class Journal:
@@ -324,7 +276,7 @@ class Journal:
 
 
 def read(path: Path, *, tolerant_tail: bool = False, after: Line | None = None) -> list[Line]:
-    """Return all lines after verifying their form, schema, sequence, chain and order in time.
+    """Return all lines in today's format, after verifying their form, schema, sequence, chain and order in time.
 
     Args:
         path: the journal.
@@ -350,7 +302,7 @@ def parse(path: Path, content: bytes, *, tolerant_tail: bool = False, after: Lin
         _refuse(path, len(lines) + 1, "the line is incomplete: its end is missing")
     if not lines and not tolerant_tail:
         _refuse(path, 1, "the journal is empty")
-    return lines
+    return upgrade.journal(lines)
 
 
 def verify(path: Path) -> None:
@@ -362,7 +314,7 @@ def verify(path: Path) -> None:
 def read_unverified(path: Path) -> list[Line]:
     """Return the lines of a journal for which another process calls ``verify``. They count only if that passes."""
     whole, torn = _split_tail(_read_bytes(path))
-    return read(path) if torn or not whole else _decoded_lines(whole)
+    return read(path) if torn or not whole else upgrade.journal(_decoded_lines(whole))
 
 
 def being_written(path: Path) -> bool:
@@ -477,7 +429,7 @@ def _parse_line(path: Path, number: int, encoded: bytes) -> Line:
         _refuse(path, number, f"has no canonical form: {error}")
     if checksum != digest(canonical):
         _refuse(path, number, "the line was changed: it does not match its checksum")
-    if encoded != _with_sum(canonical, checksum):
+    if encoded != with_sum(canonical, checksum):
         _refuse(path, number, "the line is not in canonical form")
     return Line(**value)
 

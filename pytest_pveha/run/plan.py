@@ -23,6 +23,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, consent_refusals, grants, node_digest
 from pytest_pveha.inventory.people import Consent
 from pytest_pveha.inventory.rooms import rooms_of
+from pytest_pveha.logbook import upgrade
 from pytest_pveha.logbook.kinds import GuestOutlook
 from pytest_pveha.observe.failover.model import running_guests
 from pytest_pveha.observe.state.snapshot import Snapshot
@@ -458,7 +459,7 @@ def parse(raw: bytes, name: str) -> RunPlan:
             raise ValueError("not a plan of this version")
         if canonical(stored) != raw:
             raise ValueError("it was changed after it was written")
-        return TypeAdapter(RunPlan).validate_python(stored)
+        return TypeAdapter(RunPlan).validate_python(upgrade.plan(stored))
     except ValidationError as error:
         why = f"its key {'.'.join(map(str, error.errors()[0]['loc']))} is missing or wrong"
     except ValueError as error:

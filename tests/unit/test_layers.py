@@ -69,10 +69,10 @@ ALLOWED: dict[str, set[str]] = {
     "report": {"logbook", "judge", "evidence"},
     "history": {"logbook", "judge", "evidence"},
     "forecast": {"handles", "failover", "observe", "logbook", "history"},
-    "comparison": {"judge", "history", "report"},
+    "comparison": {"logbook", "judge", "history", "report"},
     "overview": {"inventory", "evidence", "report"},
     "scenario": {*FIELD, "moves", "readiness", "faults", "healing", "judge"},
-    "selection": {"inventory", "faults", "judge", "history", "scenario"},
+    "selection": {"inventory", "logbook", "faults", "judge", "history", "scenario"},
     "run": {
         "provision", "moves", "trials",
         *FIELD, *RESULTS, "forecast", "readiness", "faults", "healing", "sim_client", "scenario", "__init__", "build",

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -20,6 +19,7 @@ from pytest_pveha.inventory.objectives import as_json
 from pytest_pveha.logbook.evidence.manifest import INCIDENTS, RECORDS, SealFinding, check_sealed_files
 from pytest_pveha.logbook.later_heals import was_healed
 from pytest_pveha.logbook.rules import RULES
+from pytest_pveha.logbook.stored_files import stored_verdict
 from pytest_pveha.results.comparison.changes import opening
 from pytest_pveha.results.history.runs import run_folders
 from pytest_pveha.results.report.files import environment_of
@@ -48,7 +48,7 @@ def uncounted_runs(site: Path, inputs: RecordInputs, archive: Archive) -> list[U
         with suppress(OSError, ValueError, LookupError, TypeError):  # a folder that can't be read contradicts nothing
             if folder.name in counted_folders or check_sealed_files(folder):
                 continue
-            judged = json.loads((folder / "verdict.json").read_bytes())
+            judged = stored_verdict(folder)
             is_of_site = [judged["site"], opening(folder)["cluster"], judged["simulated"]] == identity
             if is_of_site and judged["run"] not in counted_ids:
                 runs.append(UncountedRun(folder.name, judged["verdict"], is_later=_ended(folder) >= inputs.at))

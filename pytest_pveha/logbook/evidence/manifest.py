@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Literal
 
 from pytest_pveha.errors import EvidenceError
-from pytest_pveha.logbook.evidence.sealed_journal import Extended, extension
 from pytest_pveha.logbook.journal import Line, read
+from pytest_pveha.logbook.upgrade.sealed_journal import Extended, extension
 from pytest_pveha.terms.sealed import INCIDENT as INCIDENT
 from pytest_pveha.terms.sealed import JOURNAL
 from pytest_pveha.terms.sealed import MANIFEST as MANIFEST

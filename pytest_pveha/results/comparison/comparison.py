@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from pytest_pveha.logbook.stored_files import stored_verdict
 from pytest_pveha.results.comparison.baseline import up_to
 from pytest_pveha.results.comparison.changes import changes, opening, updates
 from pytest_pveha.results.comparison.noise import ROUNDS, Compared, compare
@@ -94,8 +94,7 @@ def trend(site: Path, earlier: Sequence[HistoryEntry], now: HistoryEntry) -> lis
         row: dict[str, Any] = {"run": entry.past.run, "finished": entry.past.at, "figures": {}}
         if entry is not now:
             with suppress(OSError, ValueError, KeyError, TypeError):  # removed since the run began
-                stored = json.loads((site / entry.folder / "verdict.json").read_bytes())
-                row["figures"] = figures(read_verdict(stored))
+                row["figures"] = figures(read_verdict(stored_verdict(site / entry.folder)))
         rows.append({**row, "updates": updates(previous_software, entry.software) if previous_software else []})
         previous_software = entry.software
     return rows

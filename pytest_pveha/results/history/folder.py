@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import json
 import os
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
@@ -12,7 +11,7 @@ from pathlib import Path
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.own_measures import lacking
-from pytest_pveha.judge.records import RunFacts, mapping
+from pytest_pveha.judge.records import RunFacts
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.verdict import dump, judge, judge_facts
 from pytest_pveha.logbook.evidence.manifest import (
@@ -25,6 +24,7 @@ from pytest_pveha.logbook.evidence.manifest import (
 )
 from pytest_pveha.logbook.evidence.verify import verify_run
 from pytest_pveha.logbook.journal import Line, being_written, read
+from pytest_pveha.logbook.stored_files import stored_verdict
 from pytest_pveha.logbook.unsealed import is_in_progress
 from pytest_pveha.results.history.entry import HistoryEntry, entry
 
@@ -94,7 +94,7 @@ def read_folder(folder: Path, read_journal: Callable[[Path], list[Line]] = read)
             raise CantJudgeHere(f"can't be judged here: {findings[0].text}")
         if findings:
             raise EvidenceError(f"changed since it was sealed: {findings[0]}")
-        verdict = Verdict.from_json(mapping(json.loads((folder / "verdict.json").read_text(encoding="utf-8"))))
+        verdict = Verdict.from_json(stored_verdict(folder))
     except (OSError, ValueError, RecursionError) as error:
         raise EvidenceError(f"cannot be read ({error})") from None
     lines, facts = journals[0]

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.logbook.journal import Line
+from pytest_pveha.logbook.stored_files import stored_verdict
 from pytest_pveha.results.report import markdown
 from pytest_pveha.results.report.html import STYLE, render, style
 from pytest_pveha.results.report.stored_run import StoredRun
@@ -41,7 +42,7 @@ def reports(verdict: Mapping[str, Any], lines: Sequence[Line], environment: Mapp
 
 def sealed_reports(folder: Path, lines: Sequence[Line]) -> dict[str, bytes]:
     """Return the reports that the folder's own files give. A run and ``pveha verify`` draw them in this one way."""
-    return reports(json.loads((folder / "verdict.json").read_bytes()), lines, environment_of(folder, lines))
+    return reports(stored_verdict(folder), lines, environment_of(folder, lines))
 
 
 def environment_of(folder: Path, lines: Sequence[Line]) -> dict[str, Any]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import shlex
 from collections.abc import Mapping, Sequence
@@ -12,6 +11,7 @@ from typing import Any, Final
 
 import pytest
 
+from pytest_pveha.logbook.stored_files import stored_verdict
 from pytest_pveha.terms.verdicts import UNCOUNTED
 
 OPTION: Final = "--pveha-continue"
@@ -36,7 +36,7 @@ def left_by(run: Path, site: str) -> set[str]:
         pytest.UsageError: the folder has no verdict of that site.
     """
     try:
-        verdict = json.loads((run / "verdict.json").read_bytes())
+        verdict = stored_verdict(run)
         tests = left(verdict)
         other = verdict["site"]
     except OSError, ValueError, LookupError, TypeError:

@@ -1,0 +1,13 @@
+"""Upgrades verdict.json."""
+
+from collections.abc import Sequence
+from typing import Final
+
+from pytest_pveha.logbook.upgrade.steps import Json, Step, apply
+
+_STEPS: Final[Sequence[Step]] = ()
+
+
+def verdict(stored: Json) -> Json:
+    """Return the content of verdict.json in today's format."""
+    return apply(_STEPS, stored)
