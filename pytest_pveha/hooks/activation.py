@@ -11,7 +11,7 @@ import pytest
 
 from pytest_pveha import extensions
 from pytest_pveha.errors import PvehaError, SiteError
-from pytest_pveha.hooks import events, fixtures, released_fixtures
+from pytest_pveha.hooks import events, fixtures
 from pytest_pveha.hooks.asserts import Asserts
 from pytest_pveha.hooks.first_guesses import FirstGuesses
 from pytest_pveha.hooks.html_page import HtmlPage
@@ -139,7 +139,6 @@ def activate(config: pytest.Config, path: Path | None) -> None:
     plugins = {
         "pveha-fixtures": fixtures,
         "pveha-events": events,
-        "pveha-released-fixtures": released_fixtures,
         "pveha-progress": progress,
         "pveha-selection": selected,
         "pveha-outcomes": outcomes,

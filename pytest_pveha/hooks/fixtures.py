@@ -1,4 +1,4 @@
-"""The fixtures for tests of the suites. Those that only tests of earlier versions use are in released_fixtures.py."""
+"""The fixtures for tests of the suites."""
 
 from __future__ import annotations
 

@@ -13,15 +13,11 @@ from pytest_pveha.inventory.secrets import SecretRef
 from pytest_pveha.inventory.simulated import simulator_spec
 from pytest_pveha.inventory.values import parse_duration
 
-Site = InventoryFile
-"""Its name in released versions."""
-
 __all__ = [
     "FAULT_KINDS",
     "Inventory",
     "InventoryFile",
     "SecretRef",
-    "Site",
     "consent_refusal",
     "consent_refusals",
     "grants",

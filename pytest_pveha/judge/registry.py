@@ -77,8 +77,6 @@ class Definition:
     """The measure's name in reports, where the function's name doesn't say it."""
     remark: Callable[[TestFacts, Mapping[str, Any]], str] | None = None
     """Returns a remark for the reason, such as the kind of watchdog."""
-    details_suffice: bool = False
-    """Has no effect, because every finding has a headline. Measures for earlier versions pass it."""
     without_proxmox: bool = False
     """Whether it can be measured without Proxmox VE, from nodes, corosync, BMCs, processes and probes."""
     remedy: str = ""

@@ -126,7 +126,3 @@ def _compare_cpus(observer: Observer, may: Places) -> Answer:
             pair = {home: features[home], target: features[target]}
             troubles += [(sid, hindrance.why) for hindrance in unequal_processors(hardware[sid], pair)]
     return unless(by_subject(_processors.code, troubles), yes("no guest uses CPU features that another node lacks"))
-
-
-# Copies of the first release's suites import this name.
-ALIKE = (_versions, _watchdogs, _processors)

@@ -454,8 +454,3 @@ def verified(guest: Guest) -> Check:
         return wrong(UNVERIFIED(guest.sid, backup.volume))
 
     return Check.of(UNVERIFIED, "Backup verified", "The newest backup was verified", ask)
-
-
-# Copies of the first release's suites import these names.
-BACKUP_CHECKS = (_recent, _whole, _verified, _key, covered, outside)
-SERVER_CHECK = server_agrees

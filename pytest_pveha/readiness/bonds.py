@@ -102,7 +102,3 @@ def _partners(observer: Observer, nodes: Nodes) -> Answer:
         return yes(f"no bond negotiates ({bonds.LACP}); others: {', '.join(without_lacp) or 'none'}")
     fast = bonds.NOTICED["fast"]
     return yes(f"{'; '.join(in_time)}: missed after {fast:g} s, and corosync waits {limit:.1f} s")
-
-
-# Copies of the first release's suites import this name.
-BONDS = (_lost_links, _partners)

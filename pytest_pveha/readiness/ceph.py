@@ -577,8 +577,3 @@ def _shared_switches(switches: Mapping[str, set[str]]) -> list[str]:
 
 
 _APART = ("ceph_public", "ceph_cluster", "guest")
-
-
-# Copies of the first release's suites import these names.
-BLOCKERS = (_whole, _flags, _copies)
-FINDINGS = (_mon_hosts, _managers, _complaints, _mutes, _room, _spare_place, _one_osd, _even)

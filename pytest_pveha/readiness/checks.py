@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from importlib import import_module
 from pkgutil import iter_modules
-from typing import TYPE_CHECKING
 
 from pytest_pveha import readiness
 from pytest_pveha.observe.condition import ask
@@ -30,19 +29,6 @@ def checks_about(part: str) -> tuple[Check, ...]:
         return [*key_of_predecessor, (check.ask.__module__, numbers[check.name])]
 
     return tuple(sorted(checks.values(), key=sort_key))
-
-
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> tuple[Check, ...]:
-        """Give copies of released suites ``CHECKS``, with those that the site has registered since this import."""
-        if name == "CHECKS":
-            return checks_about("site")
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-
-
-# Copies of the first release's suites import this name.
-HOMES = REGISTERED["homes"]["homes"]
 
 
 def run_checks(observer: Observer, *, after_faults: bool = False, looking: Pass | None = None) -> list[CheckResult]:

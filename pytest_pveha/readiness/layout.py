@@ -263,7 +263,3 @@ def _lack_of_cores(room: str, guests: Sequence[GuestOutcome], cores: Mapping[str
 
 def _list(names: Iterable[str]) -> str:
     return ", ".join(names)
-
-
-# Copies of the first release's suites import this name.
-ROOMS = (_votes, _tiebreaker, _arbiters, _bmcs, _switches, _power, _fits)

@@ -522,8 +522,3 @@ def redundant(observer: Observer) -> Answer:
     if alone:
         return no(f"the inventory doesn't declare {', '.join(alone)} as redundant")
     return yes(f"{', '.join(sorted(observer.site.served))}: declared redundant")
-
-
-# Copies of the first release's suites import these names.
-SOUND = (room, pools_whole)
-REDUNDANT = redundant

@@ -11,7 +11,6 @@ from pytest_pveha.inventory.objectives import tier_of_test_guest as tier_of_test
 from pytest_pveha.judge.registry import HasSid
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.price import LIVE
-from pytest_pveha.terms.price import WITHOUT_QUORUM as WITHOUT_QUORUM  # released under this name
 
 
 @dataclass(frozen=True, slots=True)

@@ -114,7 +114,7 @@ _NO_DISK = _unproven("needs-guest-on-storage", "List an HA guest with a disk on 
 # --- of a node
 
 
-@need("ha-guests", "node", "residents", "stranded", "roomers", "darkened", unproven=_NO_HA_GUEST)
+@need("ha-guests", "node", "residents", unproven=_NO_HA_GUEST)
 def ha_guests(asked: TargetSurvey, node: str) -> object:
     """HA guests of the inventory run on the node."""
     return asked.guests.residents_of(asked.nodes[node])
@@ -132,13 +132,13 @@ def no_ha_guests(asked: TargetSurvey, node: str) -> object:
     return site_nodes.idle(asked.site, asked.nodes.only(asked.nodes[node]))
 
 
-@need("ha-guests-elsewhere", "node", "unhurt", unproven=_NO_HA_GUEST)
+@need("ha-guests-elsewhere", "node", unproven=_NO_HA_GUEST)
 def ha_guests_elsewhere(asked: TargetSurvey, node: str) -> object:
     """HA guests of the inventory run on another node."""
     return asked.guests.off(asked.nodes[node])
 
 
-@need("replicas", "node", "replicas", unproven=_NO_REPLICA)
+@need("replicas", "node", unproven=_NO_REPLICA)
 def replicas(asked: TargetSurvey, node: str) -> object:
     """An HA guest on the node has an enabled replication job."""
     if not (guests := asked.guests.placed_on(asked.nodes[node])):
@@ -146,13 +146,13 @@ def replicas(asked: TargetSurvey, node: str) -> object:
     return asked.guests.replicas_of(guests)
 
 
-@need("osds", "node", "osds")
+@need("osds", "node")
 def osds(asked: TargetSurvey, node: str) -> object:
     """The node has OSDs that are up and in."""
     return SiteCeph(asked.observer).osds_of(asked.nodes[node])
 
 
-@need("bond", "node", "bond_members", unproven=_NO_BOND)
+@need("bond", "node", unproven=_NO_BOND)
 def bond(asked: TargetSurvey, node: str) -> object:
     """The node has a network bond."""
     return asked.nodes.bond_members(asked.nodes[node])
@@ -168,7 +168,7 @@ def power_control(asked: TargetSurvey, node: str) -> None:
 # --- of a guest
 
 
-@need("other-node", "guest", "elsewhere", unproven=_NO_OTHER_NODE)
+@need("other-node", "guest", unproven=_NO_OTHER_NODE)
 def other_node(asked: TargetSurvey, sid: str) -> object:
     """HA's rules let the guest stay on another node."""
     return asked.guests.other_node_for(asked.guest(sid))
@@ -180,7 +180,7 @@ def other_nodes(asked: TargetSurvey, sid: str) -> object:
     return asked.guests.migration_targets(asked.guest(sid))
 
 
-@need("vm", "guest", "protected_vm")
+@need("vm", "guest")
 def vm(asked: TargetSurvey, sid: str) -> object:
     """The guest is a VM, as a live restore needs."""
     return asked.guests.restorable_live(asked.guest(sid))
@@ -219,7 +219,7 @@ def sign_of_life(asked: TargetSurvey, sid: str) -> None:
 # --- of a shared storage
 
 
-@need("disks", "storage", "lying", unproven=_NO_DISK)
+@need("disks", "storage", unproven=_NO_DISK)
 def disks(asked: TargetSurvey, name: str) -> object:
     """HA guests of the inventory have disks on the storage."""
     return asked.guests.with_disk_on(asked.storage(name))
@@ -253,13 +253,13 @@ def links_apart(asked: TargetSurvey, _: str) -> None:
     asked.nodes.need_links_apart()
 
 
-@need("harmless-cut", "cluster", "blip")
+@need("harmless-cut", "cluster")
 def harmless_cut(asked: TargetSurvey, _: str) -> object:
     """A cut can outlast corosync's token without a reset."""
     return asked.ring().harmless_cut()
 
 
-@need("harmless-loss-of-quorum", "cluster", "blip_of_quorum")
+@need("harmless-loss-of-quorum", "cluster")
 def harmless_loss_of_quorum(asked: TargetSurvey, _: str) -> object:
     """A loss of quorum can be kept so short that it resets no node."""
     return asked.ring().harmless_loss_of_quorum()

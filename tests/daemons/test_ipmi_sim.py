@@ -225,10 +225,9 @@ def test_its_log_is_read(board: Board, tmp_path: Path, by_tool: bool) -> None:
     bmc.close()
 
 
-def test_its_hole_is_found(board: Board) -> None:
-    """It lets anybody in by cipher suite 0, and that is found with a wrong password, which opens nothing else."""
+def test_a_wrong_password_opens_nothing(board: Board) -> None:
+    """The BMC lets anybody in by cipher suite 0, but our client never falls back to that."""
     bmc = client(board, password="wrong")
-    assert bmc.cipher_zero(LiveClock().deadline(AMPLE)) is True
     for call in (bmc.power_state, bmc.fresh_power_state, bmc.identity, bmc.sel, bmc.access):
         with pytest.raises(AuthRefused, match=r"refused user .*check user"):
             call(LiveClock().deadline(AMPLE))

@@ -133,12 +133,11 @@ def test_another_machines_bmc_is_never_used(trio: Cluster, board: Board) -> None
     trio.node("pve2").bmc.close()  # type: ignore[union-attr]
 
 
-def test_a_wrong_password_and_the_hole(trio: Cluster, board: Board) -> None:
-    """A wrong password is refused and switches nothing; ipmi_sim's cipher 0 lets anybody in, and that is found."""
+def test_a_wrong_password_switches_nothing(trio: Cluster, board: Board) -> None:
+    """A wrong password is refused and switches nothing, although ipmi_sim's cipher 0 lets anybody in."""
     client = board.client("wrong")
     with pytest.raises(AuthRefused):
         client.set_power("off", CLOCK.deadline(AMPLE))
-    assert client.cipher_zero(CLOCK.deadline(AMPLE)) is True
     client.close()
     assert trio.machines["pve2"].running
 

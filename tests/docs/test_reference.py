@@ -12,7 +12,7 @@ import pytest
 
 from docs.update_blocks import PASSED_ON
 from pytest_pveha.faults.catalogue import FAULTS, Faults
-from pytest_pveha.hooks import fixtures, released_fixtures
+from pytest_pveha.hooks import fixtures
 from pytest_pveha.hooks.conclusion import REGRESSION, UNRECORDED, WARNED
 from pytest_pveha.inventory import load
 from pytest_pveha.observe.logs.news import HEADLINES
@@ -101,13 +101,6 @@ def fixtures_in(module: ModuleType) -> dict[str, str]:
         if hasattr(value, "_fixture_function_marker")
     }
     return {name: "test" if scope == "function" else scope for name, scope in scopes.items()}
-
-
-def test_every_fixture_of_earlier_versions_names_its_successor() -> None:
-    """``pytest --fixtures`` prints that line."""
-    texts = [getattr(released_fixtures, name).__doc__ for name in fixtures_in(released_fixtures)]
-    assert texts
-    assert [text for text in texts if not re.fullmatch(r"Superseded by ``\w+\..+``\.", text)] == []
 
 
 @pytest.mark.parametrize("noun", [SiteGuests, SiteNodes, SiteCeph, SiteRing, SiteChecks])

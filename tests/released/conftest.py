@@ -13,9 +13,6 @@ from tests.simulated.cli.commands.cli_kit import Shell, new_shell
 from tests.simulated.plugin.plugin_kit import Bench
 from tests.support.proof import quick_first
 
-collect_ignore_glob = ["*/suite/*"]
-"""The user's suites: test_released_suite.py runs them, on a site."""
-
 
 @pytest.fixture(params=quick_first(1, RELEASES), ids=lambda path: path.name)
 def release(request: pytest.FixtureRequest) -> Path:

@@ -7,14 +7,15 @@ import json
 import shutil
 import tarfile
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-RELEASES = sorted(path.parent for path in Path(__file__).parent.glob("*/interface.json"))
+from pytest_pveha.run.selection.suite_files import SUITES
+
+RELEASES = sorted(path.parent for path in Path(__file__).parent.glob("*/plans.json"))
 """One folder for each version that was released."""
 
-COLLECTED_ON = ("sim-hyperconverged", "sim-stretched")
-"""The inventories for which ``collected.json`` lists the tests of a release's suites."""
 
 SITES = {
     "24db915": ("sim-3node", "pveha-sim"),
@@ -33,6 +34,34 @@ SITES = {
 def of(release: Path, name: str) -> Any:
     """What that version wrote down."""
     return json.loads((release / name).read_text(encoding="utf-8"))
+
+
+def lost(old: Any, new: Any, path: str = "") -> Iterator[str]:
+    """Each place at which what there was is not there any more; what came later is no loss."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        for key, value in old.items():
+            where = f"{path}/{key}".removeprefix("/")
+            if key in new:
+                yield from lost(value, new[key], where)
+            else:
+                yield f"{where} is gone"
+    elif isinstance(old, list) and isinstance(new, list) and all(isinstance(each, str) for each in old):
+        yield from (f"{path}/{each} is gone" for each in old if each not in new)
+    elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
+        for place, (was, now) in enumerate(zip(old, new, strict=True)):
+            yield from lost(was, now, f"{path}/{place}")
+    elif old != new:
+        yield f"{path} was {old!r} and is {new!r}"
+
+
+def shape(value: Any) -> Any:
+    """The keys alone. Of a list's rows, those that all of them have."""
+    if isinstance(value, dict):
+        return {key: shape(each) for key, each in value.items()}
+    if isinstance(value, list) and value and all(isinstance(each, dict) for each in value):
+        common = set.intersection(*(set(each) for each in value))
+        return {key: None for key in sorted(common)}
+    return None
 
 
 def unpack(archive: Path, place: Path) -> Path:
@@ -65,6 +94,11 @@ def killed(release: Path, place: Path, state: Path, archive: str = "killed-run.t
     for path in list(state.glob(f"*/{then}*")):
         path.rename(path.with_name(path.name.replace(then, now)))
     return state / "open" / now / entry.name
+
+
+def copy_suites(project: Path) -> None:
+    """Put today's suites into the user's project."""
+    shutil.copytree(SUITES, project / "suites", ignore=shutil.ignore_patterns("__pycache__"), dirs_exist_ok=True)
 
 
 def let_production_crash(inventory: Path) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from releases import killed, let_production_crash, unpack
+from releases import copy_suites, killed, let_production_crash, unpack
 
 from pytest_pveha.cli import parsed
 from pytest_pveha.cli.describe.draft import Draft, by_id
@@ -102,9 +102,9 @@ def test_the_site_is_shown(shell: Shell, site: Path) -> None:
 
 @pytest.mark.slow
 def test_the_next_run_continues_them(bench: Bench) -> None:
-    """A run of that version's suites counts their proofs, and is compared with the pinned run."""
-    for archive in ("run.tar.xz", "suites.tar.xz"):
-        unpack(RELEASE / archive, bench.project)
+    """The next run counts their proofs, and is compared with the pinned run."""
+    unpack(RELEASE / "run.tar.xz", bench.project)
+    copy_suites(bench.project)
     let_production_crash(bench.project / "sim-3node.yml")
     result = bench.pytest("--inventory=sim-3node.yml", POWER_LOSS)
     assert result.code == 0, result.text
@@ -131,7 +131,7 @@ def test_a_killed_run_is_judged_and_taken_off_the_register(shell: Shell) -> None
 @pytest.mark.slow
 def test_a_killed_run_keeps_new_faults_away_until_it_is_healed(bench: Bench) -> None:
     killed(RELEASE, bench.project, Path(bench.env["PVEHA_STATE"]))
-    unpack(RELEASE / "suites.tar.xz", bench.project)
+    copy_suites(bench.project)
     let_production_crash(bench.project / "sim-3node.yml")
     words = ("--inventory=sim-3node.yml", "suites/guests/test_each_guest.py::test_killed[vm:101]")
     refused = bench.pytest(*words)

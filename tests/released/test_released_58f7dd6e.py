@@ -8,9 +8,7 @@ from datetime import datetime
 from pathlib import Path
 
 import pytest
-from interface import lost
-from releases import SITES, keep_proofs, killed, unpack
-from test_released_suite import shape
+from releases import SITES, keep_proofs, killed, lost, shape, unpack
 
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.process import start

@@ -7,9 +7,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from interface import lost
-from releases import SITES, keep_proofs, killed, unpack
-from test_released_suite import shape
+from releases import SITES, copy_suites, keep_proofs, killed, lost, shape, unpack
 
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.acceptance.whose_turn import agenda
@@ -82,7 +80,7 @@ def test_a_killed_run_is_judged_and_taken_off_the_register(shell: Shell) -> None
 @pytest.mark.slow
 def test_a_killed_run_keeps_new_faults_away(bench: Bench) -> None:
     killed(RELEASE, bench.project, Path(bench.env["PVEHA_STATE"]))
-    unpack(RELEASE / "suites.tar.xz", bench.project)
+    copy_suites(bench.project)
     refused = bench.pytest("--inventory=site.yml", "-m", "destructive", "suites/nodes/test_power_loss.py")
     assert refused.code != 0
     assert "pveha heal" in refused.text

@@ -7,9 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from interface import lost
-from releases import keep_proofs, raise_rto, unpack
-from test_released_suite import shape
+from releases import keep_proofs, lost, raise_rto, shape, unpack
 
 from pytest_pveha.acceptance.audit.recompute import recompute
 from tests.simulated.cli.commands.cli_kit import Shell

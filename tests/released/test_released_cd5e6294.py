@@ -7,9 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from interface import lost
-from releases import keep_proofs, unpack
-from test_released_suite import shape
+from releases import keep_proofs, lost, shape, unpack
 
 from pytest_pveha.results.history import history
 from tests.simulated.cli.commands.cli_kit import Shell

@@ -6,9 +6,7 @@ import json
 from pathlib import Path
 
 import pytest
-from interface import lost
-from releases import SITES, killed, unpack
-from test_released_suite import shape
+from releases import SITES, killed, lost, shape, unpack
 
 from pytest_pveha.faults import rules
 from pytest_pveha.handles.connect import connect

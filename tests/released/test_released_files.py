@@ -8,8 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from interface import lost
-from releases import RELEASES, of
+from releases import RELEASES, lost, of
 
 from pytest_pveha.faults.catalogue import from_plan
 from pytest_pveha.faults.fault import params
@@ -83,5 +82,13 @@ def test_every_fault_is_judged(release: Path) -> None:
 
 def test_no_line_needs_a_field_that_it_did_not_have(release: Path) -> None:
     """A test whose lines lack a field is inconclusive: what came later is never required of an old journal."""
-    for kind, fields in of(release, "interface.json")["journal"].items():
+    for kind, fields in of(release, "journal_fields.json").items():
         assert sorted(KINDS[kind].required()) == fields, kind
+
+
+def test_what_is_lost_is_named() -> None:
+    """A key, a word of a list and another value; what came in addition is no loss."""
+    then = {"a": {"b": 1, "c": ["x", "y"]}, "g": None}
+    now = {"a": {"b": 2, "c": ["y", "z"], "new": 1}, "h": None}
+    assert list(lost(then, now)) == ["a/b was 1 and is 2", "a/c/x is gone", "g is gone"]
+    assert list(lost(then, then)) == []

@@ -37,7 +37,6 @@ RESULTS = {"judge", "evidence", "report", "history", "comparison"}
 ALLOWED: dict[str, set[str]] = {
     "__init__": set(),
     "build": set(),
-    "record": {"logbook"},
     "errors": set(),
     "clock": set(),
     "passes": set(),

@@ -31,7 +31,6 @@ from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, TimedOut,
 from pytest_pveha.handles.wire import ipmi_commands, transcript
 from pytest_pveha.handles.wire.bmc import AfterOutage, BmcAccess, NodeCommands, PowerCommand, PowerReading, SelEntry
 from pytest_pveha.handles.wire.bmc_login import Login, RefusedLogins
-from pytest_pveha.handles.wire.ipmi_cipher import cipher_zero_opens
 from pytest_pveha.handles.wire.ipmi_commands import CHASSIS, CHASSIS_CONTROL, CHASSIS_STATUS, PRIVILEGES, Ask
 from pytest_pveha.handles.wire.ipmi_words import COMPLETION, LACKS_PRIVILEGE, UNKNOWN, Refused, meaning
 from pytest_pveha.handles.wire.request_limit import RequestLimit
@@ -370,13 +369,6 @@ class IpmiBmc:
     def after_outage(self, deadline: Deadline) -> AfterOutage | None:
         """Return whether the machine will be on when the mains return; None if the BMC doesn't know."""
         return self._read(deadline, ipmi_commands.after_outage)
-
-    def cipher_zero(self, deadline: Deadline) -> bool:
-        """Return whether cipher suite 0 lets our user in without a password."""
-        with transcript.Call(self._clock, "ipmi", self._who, f"log in as {self._user} with cipher suite 0") as logged:
-            opens = cipher_zero_opens(self._address, self._port, self._user, self._clock, deadline)
-            logged.answered("accepted" if opens else "refused, as it should be")
-        return opens
 
     def close(self) -> None:
         """Close every session at the BMC, if that still listens, and end the processes. Running calls fail."""

@@ -42,8 +42,8 @@ from pytest_pveha.terms.production import empties_nodes
 from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.similar_names import closest
 
-FIXTURES = frozenset({"pytest_pveha.hooks.fixtures", "pytest_pveha.hooks.released_fixtures"})
-"""The modules of our fixtures. A test that uses one of these fixtures is a suite test."""
+FIXTURES = "pytest_pveha.hooks.fixtures"
+"""The module of our fixtures. A test that uses one of these fixtures is a suite test."""
 
 INVENTORY = pytest.StashKey[InventoryFile]()
 """On pytest's config: the inventory of this session."""
@@ -426,7 +426,7 @@ def only_reads(test: pytest.Item) -> bool:
 
 
 def _our_fixtures(test: pytest.Item) -> set[str]:
-    return {name for name, function in _fixture_functions(test).items() if function.__module__ in FIXTURES}
+    return {name for name, function in _fixture_functions(test).items() if function.__module__ == FIXTURES}
 
 
 def _fixture_functions(test: pytest.Item) -> dict[str, Callable[..., Any]]:

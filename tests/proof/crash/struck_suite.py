@@ -85,9 +85,10 @@ def test_saturation(faults, in_force):
 
 @breaks("bond-member-loss", blast="nothing")
 @pytest.mark.roles("other")
-def test_bond_member_loss(victim, bond_members, faults, in_force):
+@pytest.mark.needs(target="bond")
+def test_bond_member_loss(victim, nodes, faults, in_force):
     """A card of a node's bond has no link."""
-    in_force(faults.bond_member_loss(victim, bond_members[0], at_most=LIMIT))
+    in_force(faults.bond_member_loss(victim, nodes.bond_members(victim)[0], at_most=LIMIT))
 
 
 @breaks("qdevice-loss", blast="the quorum device's vote")
@@ -152,9 +153,10 @@ def test_guest_killed(guest, faults, in_force):
 
 
 @breaks("guest-moved", blast="one guest")
-def test_guest_moved(guest, elsewhere, faults, in_force):
+@pytest.mark.needs(target="other-node")
+def test_guest_moved(guest, guests, faults, in_force):
     """A guest is migrated."""
-    in_force(faults.guest_moved(guest, to=elsewhere, at_most=LIMIT))
+    in_force(faults.guest_moved(guest, to=guests.other_node_for(guest), at_most=LIMIT))
 
 
 @breaks("bridge-down", blast="one guest")
@@ -233,23 +235,26 @@ def osd(victim, run):
 
 @breaks("osd-killed", blast="one OSD")
 @pytest.mark.roles("other")
-def test_osd_killed(osd, faults, in_force):
+@pytest.mark.needs(target="osds")
+def test_osd_killed(victim, ceph, faults, in_force):
     """An OSD is killed."""
-    in_force(faults.osd_killed(osd, at_most=LIMIT))
+    in_force(faults.osd_killed(ceph.osds_of(victim)[0], at_most=LIMIT))
 
 
 @breaks("osd-lost", blast="one OSD")
 @pytest.mark.roles("other")
-def test_osd_lost(osd, faults, in_force):
+@pytest.mark.needs(target="osds")
+def test_osd_lost(victim, ceph, faults, in_force):
     """An OSD stays away."""
-    in_force(faults.osd_lost(osd, at_most=LIMIT))
+    in_force(faults.osd_lost(ceph.osds_of(victim)[0], at_most=LIMIT))
 
 
 @breaks("ceph-load", blast="nothing")
 @pytest.mark.roles("other")
-def test_ceph_load(osd, ceph, faults, in_force):
+@pytest.mark.needs(target="osds")
+def test_ceph_load(victim, ceph, faults, in_force):
     """A node writes to a scratch image."""
-    in_force(faults.ceph_load(osd, ceph.load, at_most=LIMIT))
+    in_force(faults.ceph_load(ceph.osds_of(victim)[0], ceph.load, at_most=LIMIT))
 
 
 @breaks("ceph-network-cut", blast="one node's OSDs")

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.hooks import fixtures, released_fixtures
+from pytest_pveha.hooks import fixtures
 from pytest_pveha.inventory.load import load
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.recorded import left_out
@@ -102,7 +102,7 @@ def test_the_table_knows_what_each_site_lacks(here: whole_run.Place) -> None:
 
 def test_the_table_knows_what_is_said_on_site_alone() -> None:
     """Whoever writes the table knows each fixture and method that may call a test not applicable."""
-    modules = [fixtures, released_fixtures, site_ceph, site_checks, site_guests, site_nodes, site_ring]
+    modules = [fixtures, site_ceph, site_checks, site_guests, site_nodes, site_ring]
     functions = [
         node
         for module in modules

@@ -16,7 +16,7 @@ from pytest_pveha.handles.guests.guest import Guests, Nodes
 from pytest_pveha.observe.answer import wrong, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.placement import by_the_rules
-from pytest_pveha.readiness.checks import CHECKS
+from pytest_pveha.readiness.checks import checks_about
 from pytest_pveha.readiness.placed import Places, wherever_allowed
 from pytest_pveha.scenario.guest_homes import Homes
 from pytest_pveha.terms.finding import Code
@@ -110,7 +110,11 @@ def test_an_unknown_setting_is_cant_tell_for_its_guests_alone(setting: dict[str,
     rules = read(NEVER | setting)
     assert rules.candidates() == {}
     assert list(rules.untold()) == ["vm:101"]
-    answers = {check.name: (check.ask(observer(rules)), check.blocks) for check in CHECKS if "rules" in check.name}
+    answers = {
+        check.name: (check.ask(observer(rules)), check.blocks)
+        for check in checks_about("site")
+        if "rules" in check.name
+    }
     assert {name: (answer.verdict, blocks) for name, (answer, blocks) in answers.items()} == {
         "rules": ("yes", True),
         "rules-known": ("no", False),

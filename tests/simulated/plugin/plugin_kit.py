@@ -43,9 +43,9 @@ addopts = -p no:pytest11.testinfra
 HEAD = """\
 import os, signal
 import pytest
-from pytest_pveha.judge import recovery_time, violations
-from pytest_pveha.observe import audits, ha
-from pytest_pveha.readiness.checks import CHECKS
+from pytest_pveha.api import audits, checks_about, ha, recovery_time, violations
+
+CHECKS = checks_about("site")
 """
 
 CALM = '''

@@ -27,19 +27,19 @@ networks:
 
 LOOKS = '''
 @pytest.mark.readiness
-def test_fencing_network_is_apart(fence_network, run):
+def test_fencing_network_is_apart(checks, run):
     """Apart."""
-    run.check(fence_network)
+    run.check(checks.fence_network())
 
 @pytest.mark.readiness
-def test_runbook_is_known(runbook, run):
+def test_runbook_is_known(checks, run):
     """Known."""
-    run.check(runbook)
+    run.check(checks.runbook())
 
 @pytest.mark.readiness
-def test_repeated_after_updates_and_in_time(repetition, run):
+def test_repeated_after_updates_and_in_time(checks, run):
     """Repeated."""
-    run.check(repetition)
+    run.check(checks.repetition())
 '''
 
 ALL = ("-m", "destructive or readiness")

@@ -11,16 +11,16 @@ import pytest
 from ruamel.yaml import YAML
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import AuthRefused, SiteError, Unreachable
+from pytest_pveha.errors import AuthRefused, Unreachable
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client import process as simulator_process
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import load
-from pytest_pveha.logbook.volatile import canonical
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.identity import own_bmc
 from tests.support import whole_run
+from tests.support.volatile import canonical
 
 BOTH = ["ipmi", "redfish"]
 
@@ -147,20 +147,6 @@ def test_slow_and_shy(monkeypatch: pytest.MonkeyPatch, driver: str) -> None:
             bmc.set_power("off", there.clock.deadline(20))
         there.clock.sleep(15)
         assert there.nodes["pve1"].boot_id(there.clock.deadline(20))
-
-
-@pytest.mark.slow
-def test_cipher_zero_of_a_site(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Of three BMCs the one with suite 0 is found, and the one that is not there is not called safe."""
-    odd = ({"node": "pve2", "cipher_zero": True}, {"node": "pve3", "state": "unreachable"})
-    with site(monkeypatch, "ipmi", *odd) as there:
-        said: list[object] = []
-        for node in there.nodes:
-            try:
-                said.append(node.bmc.cipher_zero(there.clock.deadline(60)))  # type: ignore[union-attr]
-            except SiteError as error:
-                said.append(type(error))
-    assert said == [False, True, Unreachable]
 
 
 MIXED = [

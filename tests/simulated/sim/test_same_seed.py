@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.logbook.volatile import canonical
 from tests.support import whole_run
+from tests.support.volatile import canonical
 from tests.support.whole_run import Outcome
 
 SHORT = Path(__file__).parents[2] / "support" / "short_suite.py"

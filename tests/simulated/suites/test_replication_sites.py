@@ -12,7 +12,7 @@ from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.handles.storage.replication import Replication
 from pytest_pveha.observe.replication import synced, too_rare, turned_round
-from pytest_pveha.readiness.checks import CHECKS
+from pytest_pveha.readiness.checks import checks_about
 from pytest_pveha.scenario.site_guests import replicas_on
 from tests.support.api_kit import FIRST, PlayedApi, observer_of
 from tests.support.fake_site import fake_node, fake_observer, manager, membership
@@ -52,7 +52,7 @@ def test_readiness_compares_schedule_and_rpo(schedules, allowed, rpo, verdict, a
         replica_age=age,
         replica_rpo={"vm:101": rpo},
     )
-    (check,) = (check for check in CHECKS if check.name == "replica-rpo")
+    (check,) = (check for check in checks_about("site") if check.name == "replica-rpo")
     assert check.ask(observer).verdict == verdict
 
 

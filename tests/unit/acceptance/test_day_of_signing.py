@@ -14,7 +14,7 @@ from pytest_pveha.observe.answer import no
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.readiness.ceph import WHOLE, only_rebalances
 from pytest_pveha.readiness.check import CheckResult
-from pytest_pveha.readiness.checks import CHECKS, checks_about
+from pytest_pveha.readiness.checks import checks_about
 from pytest_pveha.run.present import HaGuest, answer_during_work
 from pytest_pveha.terms.come_back import QUESTION
 from tests.unit.acceptance.conftest import NODES, Lab
@@ -94,7 +94,7 @@ def test_each_guest_has_its_own_expected_time(lab: Lab) -> None:
 )
 def test_maintenance_excuses_only_the_checks_that_it_explains(lab: Lab, name: str, verdict: str) -> None:
     turns(lab)
-    check = next(check for check in (*CHECKS, *checks_about("ceph")) if check.name == name)
+    check = next(check for check in (*checks_about("site"), *checks_about("ceph")) if check.name == name)
     answer = answer_during_work(CheckResult(check, no("it failed")))
     assert lab.combined(**look(answer)).verdict.startswith(verdict)
 

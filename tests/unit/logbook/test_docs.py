@@ -12,7 +12,6 @@ from pytest_pveha.judge.measures.harm import RESET_AUDITS
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.stored_tests import PHASES
 from pytest_pveha.logbook.kinds import KINDS
-from pytest_pveha.logbook.volatile import VOLATILE_KEYS
 
 GUIDE = Path(__file__).parents[3] / "contributing"
 JOURNAL = (GUIDE / "journal.md").read_text(encoding="utf-8")
@@ -26,12 +25,10 @@ def test_every_kind_and_field_is_documented(kind: str) -> None:
     assert KINDS[kind].required() <= set(re.findall(r"`(\w+)`", row))
 
 
-def test_control_kinds_and_volatile_keys_are_documented() -> None:
-    """The lists in the page are the lists in the code."""
+def test_control_kinds_are_documented() -> None:
+    """The list in the page is the list in the code."""
     said = JOURNAL[JOURNAL.index("*Control kinds*") : JOURNAL.index("One process writes")]
     assert set(re.findall(r"`([\w.]+)`", said)) == {kind for kind, model in KINDS.items() if model.CONTROL}
-    said = JOURNAL[JOURNAL.index("at any depth of") : JOURNAL.index("in texts,")]
-    assert set(re.findall(r"`(\w+)`", said)) - {"data"} == VOLATILE_KEYS
 
 
 def test_measures_phases_and_audits_are_documented() -> None:

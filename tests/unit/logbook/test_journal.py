@@ -18,7 +18,7 @@ from pytest_pveha.clock import SECOND, Instant, LiveClock
 from pytest_pveha.errors import EvidenceError, SiteBusy
 from pytest_pveha.logbook.journal import FIRST, Journal, canonical_json, read
 from pytest_pveha.logbook.kinds import KINDS
-from pytest_pveha.logbook.volatile import canonical
+from tests.support.volatile import canonical
 
 
 class SetClock(LiveClock):

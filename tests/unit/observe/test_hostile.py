@@ -11,7 +11,7 @@ from pytest_pveha.handles.node import ClockOffset, JournalLine, Node
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.condition import Condition, ask
 from pytest_pveha.observe.ha import find_in_journals, membership_lost, online, quorum_whole
-from pytest_pveha.readiness.checks import CHECKS
+from pytest_pveha.readiness.checks import checks_about
 from tests.support.fake_site import EPOCH, fake_node, fake_observer, manager, membership, state
 
 
@@ -34,7 +34,7 @@ def asked(condition: Condition, **cluster: Any) -> Answer:
 
 
 def check(name: str, *nodes: Node) -> Answer:
-    (found,) = (each for each in CHECKS if each.name == name)
+    (found,) = (each for each in checks_about("site") if each.name == name)
     return found.ask(fake_observer(nodes=nodes))
 
 

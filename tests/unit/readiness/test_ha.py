@@ -14,14 +14,14 @@ from pytest_pveha.handles.cluster.corosync import Ring
 from pytest_pveha.handles.cluster.ha_homes import homes
 from pytest_pveha.handles.guests.agent import AgentAway
 from pytest_pveha.observe.answer import Answer
-from pytest_pveha.readiness.checks import CHECKS
+from pytest_pveha.readiness.checks import checks_about
 from pytest_pveha.readiness.cluster import brought_home
 from pytest_pveha.readiness.silent import each_node_asked
 from tests.support.fake_site import NODES, SOON, fake_api, fake_node, fake_observer, guest, manager, rows
 
 
 def ask(name: str, **site: Any) -> Answer:
-    check = next(check for check in (*CHECKS, brought_home) if check.name == name)
+    check = next(check for check in (*checks_about("site"), brought_home) if check.name == name)
     return check.ask(fake_observer(**site))
 
 
@@ -190,7 +190,7 @@ def test_a_lock_that_holds_a_service_up_is_named() -> None:
     cluster = dict(
         manager=manager({"vm:101": "migrate"}), guests=rows("vm:101", lock="migrate"), wanted={"vm:101": "started"}
     )
-    check = next(check for check in CHECKS if check.name == "services")
+    check = next(check for check in checks_about("site") if check.name == "services")
     answer = check.ask(fake_observer(cluster=cluster))
     assert [(one.subject, one.details) for one in answer.findings] == [("vm:101", "migrate, locked (migrate)")]
     assert "qm unlock" in check.advice

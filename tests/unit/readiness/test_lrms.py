@@ -9,7 +9,7 @@ from pytest_pveha.handles.cluster.cluster import Exchange, HaService, Lrm, Manag
 from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.checks import CHECKS
+from pytest_pveha.readiness.checks import checks_about
 from tests.support.fake_site import fake_node, fake_observer
 
 STAMP = 1795811098
@@ -25,7 +25,7 @@ def verdict(lrm: Lrm, *, busy: bool, master_silent: int = 5) -> str:
     services = {"vm:103": HaService("started", "n3", True)} if busy else {}
     now = Instant(0, (STAMP + master_silent) * SECOND)
     manager = Manager("n1", STAMP, {"n3": "online"}, services, {"n3": lrm}, True, Exchange(now, now, "n1"))
-    check = next(check for check in CHECKS if check.name == "lrms")
+    check = next(check for check in checks_about("site") if check.name == "lrms")
     return check.ask(looking_at(manager)).verdict
 
 
@@ -62,7 +62,7 @@ def test_a_master_that_does_not_write_is_no_live_one(age: int, answer: str) -> N
     """After a cold start of all nodes the last master stays named for two minutes, and its node is called online."""
     now = Instant(0, (STAMP + age) * SECOND)
     manager = Manager("n2", STAMP, {"n2": "online"}, {}, {}, True, Exchange(now, now, "n1"))
-    check = next(check for check in CHECKS if check.name == "master")
+    check = next(check for check in checks_about("site") if check.name == "master")
     said = check.ask(looking_at(manager))
     assert said.verdict == answer
     assert "n2" in said.saw
@@ -84,7 +84,7 @@ def test_a_wrong_clock_is_no_silent_lrm(master: int, lrm: int, ahead: dict[str, 
     manager = Manager("n1", STAMP + master, {"n3": "online"}, {}, lrms, True, Exchange(now, now, "n1"))
     observer = looking_at(manager, **ahead)
     assert wrong_clock(observer, manager, "n3") == words
-    said = next(check for check in CHECKS if check.name == "lrms").ask(observer)
+    said = next(check for check in checks_about("site") if check.name == "lrms").ask(observer)
     assert (said.verdict, said.saw) == (("cant_tell", words) if words else ("no", "n3 silent for 1200 s"))
 
 
@@ -94,5 +94,5 @@ def test_a_wrong_clock_is_no_silent_lrm(master: int, lrm: int, ahead: dict[str, 
 def test_a_master_in_maintenance_works_as_long_as_it_writes(state: str, age: int, answer: str) -> None:
     now = Instant(0, (STAMP + age) * SECOND)
     manager = Manager("n3", STAMP, {"n3": state}, {}, {}, True, Exchange(now, now, "n1"))
-    check = next(check for check in CHECKS if check.name == "master")
+    check = next(check for check in checks_about("site") if check.name == "master")
     assert check.ask(looking_at(manager)).verdict == answer

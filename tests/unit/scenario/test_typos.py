@@ -10,7 +10,7 @@ import pytest
 
 from pytest_pveha.api import ceph_state, ha, lost_writes, recovery_time
 from pytest_pveha.faults.catalogue import Faults
-from pytest_pveha.hooks import fixtures, released_fixtures
+from pytest_pveha.hooks import fixtures
 from pytest_pveha.run.selection.suite_files import SUITES
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.mistakes.typos import mistakes_in
@@ -22,7 +22,7 @@ SITE = SimpleNamespace(
 )
 OURS = {
     name: inspect.unwrap(fixture)
-    for name, fixture in (vars(fixtures) | vars(released_fixtures)).items()
+    for name, fixture in vars(fixtures).items()
     if hasattr(fixture, "_fixture_function_marker")
 }
 SHOP = "vm:110"

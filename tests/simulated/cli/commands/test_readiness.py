@@ -26,8 +26,8 @@ def sites(shell: Shell) -> Path:
 def test_each_site_has_a_line_and_the_worst_decides(shell: Shell, sites: Path) -> None:
     """One site is fit, one inventory is broken: the sum is that of the broken one."""
     (shell.place / "test_it.py").write_text(
-        "import pytest\nfrom pytest_pveha.readiness.checks import CHECKS\n\n@pytest.mark.readiness\n"
-        'def test_looks(run):\n    """Looks."""\n    run.check(CHECKS[0])\n'
+        "import pytest\nfrom pytest_pveha.api import checks_about\n\n@pytest.mark.readiness\n"
+        'def test_looks(run):\n    """Looks."""\n    run.check(checks_about("site")[0])\n'
     )
     done = shell.pveha("readiness", sites, "--jobs", 2, PYTHONDONTWRITEBYTECODE="1")
     assert done.code == 0, done.out + done.err

@@ -54,7 +54,7 @@ def test_a_test_is_interpreted_once() -> None:
 def test_another_projects_fixture_of_the_same_name_is_not_ours() -> None:
     """The module of the fixture decides."""
     assert suite_test(item("theirs.conftest")) is None
-    assert suite_test(item("pytest_pveha.hooks.released_fixtures")) is not None
+    assert suite_test(item("pytest_pveha.hooks.fixtures")) is not None
 
 
 def test_a_role_may_need_another_master() -> None:
