@@ -17,7 +17,7 @@ DAEMONS := tests/daemons
 HANGS := --timeout=600
 unexport PYTHONDONTWRITEBYTECODE  # hundreds of processes would each compile everything again
 
-PYTEST := $(BIN)/pytest -q -W error -p no:pytest-ansible $(HANGS) -rfEs
+PYTEST = $(BIN)/pytest -q -W error -p no:pytest-ansible $(HANGS) -rfEs --cpu-times=reports/cpu/$@.tsv
 SIDE_BY_SIDE := -n $(TESTERS) --dist worksteal
 RETRIED := reports/retried.txt
 
@@ -92,9 +92,12 @@ unit: $(VENV)/dev.stamp
 test-slow: test-programs $(VENV)/dev.stamp
 	$(PYTEST) $(TESTS) $(SIDE_BY_SIDE) -m "slow and not (proof or night)"
 
+# Tests that share a site follow each other, so that few workers set it up. The shortest come last.
+KEPT := tests/proof/crash/test_interruptions.py::test_kept_interruption \
+	tests/proof/generated/histories/test_histories.py::test_history tests/proof/generated/test_cases.py::test_case
+
 test-seeds: test-programs $(VENV)/dev.stamp
-	$(PYTEST) tests/proof/generated/test_cases.py::test_case tests/proof/generated/histories/test_histories.py::test_history $(SIDE_BY_SIDE) -m proof
-	$(PYTEST) tests/proof/crash/test_interruptions.py::test_kept_interruption -m proof
+	$(PYTEST) $(KEPT) $(SIDE_BY_SIDE) -m proof
 
 test-corpus: $(VENV)/dev.stamp
 	$(PYTEST) tests/corpus $(SIDE_BY_SIDE)
@@ -129,7 +132,7 @@ test-labs: LABS = 2
 test-daemons test-labs:
 	@$(MAKE) --no-print-directory -j2 $(VENV)/dev.stamp daemon-packages
 	@rm -rf $(LAB_FILES) && mkdir -m 700 $(LAB_FILES)
-	$(IN_LAB) -n $(LABS) --dist loadfile || $(IN_LAB) --lf --retried=$(RETRIED); \
+	$(IN_LAB) -n $(LABS) --dist loadfile || $(IN_LAB) --lf --retried=$(RETRIED) --cpu-times=; \
 	status=$$?; rm -rf $(LAB_FILES); exit $$status
 
 coverage: $(VENV)/dev.stamp

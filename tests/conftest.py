@@ -12,7 +12,7 @@ from hypothesis.internal.conjecture import providers
 
 from tests.support import shortcuts, warm_start
 
-pytest_plugins = ["pytester", "tests.support.ci_options", "tests.support.time_budget"]
+pytest_plugins = ["pytester", "tests.support.ci_options", "tests.support.cpu_times", "tests.support.time_budget"]
 
 warm_start.install()
 shortcuts.install()

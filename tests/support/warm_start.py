@@ -35,7 +35,7 @@ from typing import Any
 from _pytest.config import default_plugins
 
 from pytest_pveha import linux
-from tests.support import shortcuts, time_budget
+from tests.support import cpu_times, shortcuts, time_budget
 
 SUPERVISOR = "pytest_pveha.cli.supervisor_process"
 WARM = (
@@ -139,7 +139,7 @@ def resident(environment: Mapping[str, str]) -> Path:
 
 
 class _Resident:
-    """A command in the process of such a site. It isn't our child, so it sends its exit code."""
+    """A command in the process of such a site. It isn't our child, so it sends its exit code and CPU time."""
 
     def __init__(self, order: Mapping[str, Any], out: int, err: int) -> None:
         self._connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
@@ -150,7 +150,12 @@ class _Resident:
 
     def wait(self) -> int:
         with self._connection:
-            return int(self._connection.recv(64) or -signal.SIGKILL)
+            ending = self._connection.recv(64)
+        if not ending:
+            return -signal.SIGKILL
+        code, seconds = ending.split()
+        cpu_times.add(float(seconds))
+        return int(code)
 
 
 def install() -> None:

@@ -23,7 +23,7 @@ from ruamel.yaml import YAML, YAMLError
 
 from pytest_pveha.logbook.journal import Line, read
 from tests import oracle
-from tests.support import warm_start
+from tests.support import cpu_times, warm_start
 from tests.support.true_plan import disagreements
 from tests.support.warm_start import LIMIT, Ended, run_pytest
 
@@ -124,7 +124,8 @@ def place() -> Iterator[Place]:
         yield here
     finally:
         if (process := here.site_process()) is not None:
-            with contextlib.suppress(ProcessLookupError):
+            with contextlib.suppress(ProcessLookupError, FileNotFoundError):
+                cpu_times.add_process(process)
                 os.kill(process, 15)
         shutil.rmtree(folder, ignore_errors=True)
 

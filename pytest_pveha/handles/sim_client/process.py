@@ -83,7 +83,7 @@ class ProcessHost:
             # paced sites serve users and live clocks: their nodes show the real time unless the inventory sets another
             if inventory.model.simulator is not None and inventory.model.simulator.starts_at is None:
                 command.append("--present")
-        _started[:] = [site for site in _started if site.poll() is None]  # reap the sites that have ended
+        _reap_ended_sites()
         with (runtime / "site.log").open("wb") as log:
             process = subprocess.Popen(
                 command,
@@ -116,6 +116,11 @@ class ProcessHost:
             waiting = select.poll()
             waiting.register(ended, select.POLLIN)
             waiting.poll(1000 * ENDS)
+        _reap_ended_sites()
+
+
+def _reap_ended_sites() -> None:
+    _started[:] = [site for site in _started if site.poll() is None]
 
 
 host = ProcessHost()

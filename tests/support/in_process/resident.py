@@ -16,7 +16,7 @@ from typing import Any, NoReturn
 from _pytest.assertion.rewrite import AssertionRewritingHook
 
 from pytest_pveha import linux
-from tests.support import warm_start
+from tests.support import cpu_times, warm_start
 from tests.support.in_process import branches, commands, descriptors
 from tests.support.in_process.host import HOST
 
@@ -43,7 +43,7 @@ def serve(order: Mapping[str, Any]) -> NoReturn:
             listener = _fork_successor() if HOST.sites else None
         if listener is None:
             if caller is not None:
-                caller.send(b"%d" % code)
+                caller.send(b"%d %f" % (code, cpu_times.used()))
             os._exit(code)
         if caller is not None:
             caller.close()
