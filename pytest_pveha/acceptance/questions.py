@@ -8,10 +8,10 @@ from typing import Final
 from pytest_pveha.acceptance.rows import Question
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory.power import controls
-from pytest_pveha.judge.statements import is_named
 from pytest_pveha.results.report import results
 from pytest_pveha.terms import words
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.pytest_ids import is_named
 from pytest_pveha.terms.verdicts import Outcome
 
 _ORGANISATION: Final = "readiness/test_organisation.py::test_"

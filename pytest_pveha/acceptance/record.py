@@ -20,11 +20,11 @@ from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.acceptance.warnings import warnings
 from pytest_pveha.acceptance.what_counts import ClassicResult, Evidence
 from pytest_pveha.judge.classic import CLASSICS, RESTORE, ClassicOutcome
-from pytest_pveha.judge.statements import is_named
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.results.report.results import caveat, reservations
 from pytest_pveha.results.report.values import ClassicTest
 from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.pytest_ids import is_named
 from pytest_pveha.terms.verdicts import Outcome
 from pytest_pveha.terms.words import clean
 
@@ -289,8 +289,11 @@ def _row(site: Evidence, result: Result) -> rows.ResultRow:
 
 
 def _never_proven(site: Evidence) -> list[rows.UnprovenFault]:
-    """Return each fault of the coverage map with the nodes or guests for which no run has proven it."""
-    unproven = set[tuple[str, str]]().union(*(run.provable for run in site.runs))
+    """Return each fault that a test can inject with the nodes or guests for which no run has proven it."""
+    unproven: set[tuple[str, str]] = set()
+    for run in site.runs:
+        for fault, subjects in run.entry.provable.items():
+            unproven.update((fault, subject) for subject in subjects)
     for run in site.runs:
         unproven -= {(proof.cell.fault, proof.cell.subject) for proof in run.entry.proofs}
     faults: dict[str, list[str]] = {}

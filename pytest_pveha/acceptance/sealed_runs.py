@@ -16,10 +16,10 @@ from pytest_pveha.acceptance.stored import FoundSite, Json, ListedTest, Setting,
 from pytest_pveha.judge import trials
 from pytest_pveha.judge.caveats import Caveat, caveats_of
 from pytest_pveha.judge.classic import lacks_its_fault, named_like
-from pytest_pveha.judge.coverage import Cell
 from pytest_pveha.judge.endings import DIRTY, ERROR, INTERRUPTED
 from pytest_pveha.judge.one_test import verdict_on
 from pytest_pveha.judge.outages import OUTAGE_MEASURES
+from pytest_pveha.judge.proofs import Cell
 from pytest_pveha.judge.recovery import GuestRecovery, recoveries_of
 from pytest_pveha.judge.stand_ins import is_own
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
@@ -227,11 +227,6 @@ class SourceRun:
             found += [why for why in result.findings if why.code == NOT_SHUT_DOWN.name]
         found += [row.finding for row in self.verdict.not_proven if row.id == NO_TURN and row.finding]
         return {why.subject: why for why in found}
-
-    @property
-    def provable(self) -> set[tuple[str, str]]:
-        """Each fault of its coverage map with each target."""
-        return {(cell.fault, cell.subject) for cell in self.verdict.coverage.cells}
 
     @property
     def has_seen_an_alert(self) -> bool:

@@ -7,13 +7,12 @@ from typing import Final
 
 from pytest_pveha.acceptance.proving_runs import BACKUP_TRIAL
 from pytest_pveha.acceptance.rows import Record
-from pytest_pveha.judge.statements import is_named
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.fault_kinds import fault_kind
 from pytest_pveha.terms.lists import abridged
-from pytest_pveha.terms.pytest_ids import without_target
+from pytest_pveha.terms.pytest_ids import is_named, without_target
 from pytest_pveha.terms.verdicts import Outcome
 
 _COMBINED: Final = {

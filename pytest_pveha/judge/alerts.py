@@ -18,7 +18,6 @@ from pytest_pveha.terms.alerts import ONE_STORAGE, TOPICS, UPKEEP, WHOLE
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Code, Finding, define, some
 from pytest_pveha.terms.levels import Levels
-from pytest_pveha.terms.verdicts import worst
 
 QUESTION: Final = "Each failure raises an alert in time"
 
@@ -72,18 +71,6 @@ def unproven_alerts(alerts: Alerts) -> list[tuple[str, Finding]]:
         if result.finding and result.verdict == "not proven":
             reasons[f"the alert for {result.fault.replace('-', ' ')}"] = result.finding
     return list(reasons.items())
-
-
-def alerts_answer(alerts: Alerts) -> tuple[str, str]:
-    """Return the verdict on whether each failure raised an alert in time, and its reason. The worst fault counts."""
-    needed = [result for result in alerts.faults if result.verdict != "not applicable"]
-    if not needed:
-        return "not proven", "no fault of this run needed an alert"
-    verdict = worst(result.verdict for result in needed if result.verdict != "warning")
-    if verdict == "accepted" and alert_findings(alerts):
-        verdict = "warning"
-    reasons = [result.finding.text for result in needed if result.finding and result.verdict == verdict]
-    return verdict, some(reasons) or f"each fault raised an alert within {length(alerts.within)}"
 
 
 def alerted(facts: RunFacts, levels: Levels) -> Alerts | None:

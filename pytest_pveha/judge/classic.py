@@ -12,13 +12,14 @@ from typing import Final
 
 from pytest_pveha.judge.caveats import IN_PART, Caveat, caveats_of, in_words
 from pytest_pveha.judge.claims import BOOT_UNSEEN
-from pytest_pveha.judge.statements import NOT_APPLICABLE, NOT_PROVEN, WARNING, is_named
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
-from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.terms import verdicts
-from pytest_pveha.terms.pytest_ids import without_target
+from pytest_pveha.terms.pytest_ids import is_named
 
 NOT_TESTED: Final = "not tested"
+NOT_PROVEN: Final = "not proven"
+NOT_APPLICABLE: Final = "not applicable"
+WARNING: Final = "warning"
 RESTORE: Final = "backup/test_restore.py::test_restored_beside_itself"
 WITHOUT_ITS_FAULT: Final = "a test of that name has passed without the fault; use the suites that pytest-pveha brings"
 
@@ -55,6 +56,14 @@ class Classic:
 
     def is_shown_by(self, test: str) -> bool:
         return any(is_named(path, test) for path in self.tests)
+
+    def ran_among(self, tests: Iterable[JudgedTest]) -> list[JudgedTest]:
+        """Return those of the tests that show it or are related to it, and that have a result."""
+        return [test for test in _named((*self.tests, *self.related), tests) if _was_judged(test)]
+
+    def worst_figure(self, tests: Sequence[JudgedTest]) -> Claim | None:
+        """Return the worst figure of its main measure in these tests."""
+        return _worst_like(_main_claim(self, _named(self.tests, tests)), tests)
 
     def is_in_preset(self, test: str) -> bool:
         return any(is_named(path, test) for path in (*self.tests, *self.companions))
@@ -110,6 +119,7 @@ CLASSICS: Final = (
         "failback", "Failover and failback", ("nodes/test_failback.py::test_failback",), ("recovery_time",), _POWER_CUTS
     ),
 )
+POWER_CUT: Final = CLASSICS[1]
 
 
 def named_like(test: str) -> Classic | None:
@@ -141,10 +151,7 @@ class ClassicOutcome:
     @property
     def worst(self) -> Claim | None:
         """The figure that people read: the worst of that measure in all tests of the row, also in related ones."""
-        if self.claim is None:
-            return None
-        claims = [self.claim, *_claims_of(self.tests, self.claim.measure)]
-        return max((claim for claim in claims if claim.verdict != NOT_PROVEN), key=_badness)
+        return _worst_like(self.claim, self.tests)
 
     @property
     def felt(self) -> Claim | None:
@@ -174,6 +181,14 @@ class ClassicOutcome:
         return IN_PART if self.caveats else self.verdict
 
 
+def _worst_like(main: Claim | None, tests: Sequence[JudgedTest]) -> Claim | None:
+    """Return the worst of that claim, and of the tests' claims of the same measure."""
+    if main is None:
+        return None
+    claims = [main, *_claims_of(tests, main.measure)]
+    return max((claim for claim in claims if claim.verdict != NOT_PROVEN), key=_badness)
+
+
 def _badness(claim: Claim) -> tuple[int, float]:
     """Return a sort key for claims, the worst last: by verdict, then by the size of the miss, or else by the value."""
     rank, past_objective = claim.strain
@@ -194,32 +209,6 @@ def results(tests: Iterable[JudgedTest]) -> tuple[ClassicOutcome, ...]:
     """Return the six results by these tests, which may be of several runs and any version."""
     given = list(tests)
     return tuple(_result(classic, given) for classic in CLASSICS)
-
-
-def of_run(verdict: Verdict) -> tuple[ClassicOutcome, ...]:
-    """Return the results of the six classic tests in one run.
-
-    A test that didn't run on one node takes nothing from its result on another.
-    """
-    tests = _without_hollow_passes(verdict)
-    judged_somewhere = {without_target(test.id) for test in tests if _was_judged(test)}
-    counted = []
-    for test in tests:
-        if test.verdict != NOT_PROVEN or without_target(test.id) not in judged_somewhere:
-            counted.append(test)
-    return results(counted)
-
-
-def _without_hollow_passes(verdict: Verdict) -> list[JudgedTest]:
-    """Return the tests of a run, except passes whose fault the coverage map shows was never injected."""
-    cells = verdict.coverage.cells
-    injected = {cell.fault for cell in cells if cell.here}  # ``here``: this run has tried it
-    tests = []
-    for test in verdict.tests:
-        passed_without_fault = cells and test.is_accepted and lacks_its_fault(test.id, injected)
-        if not passed_without_fault:
-            tests.append(test)
-    return tests
 
 
 def _result(classic: Classic, tests: Sequence[JudgedTest]) -> ClassicOutcome:

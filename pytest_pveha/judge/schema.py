@@ -15,11 +15,11 @@ _SIMPLE: Final = {str: "string", bool: "boolean", int: "integer", float: "number
 
 
 def verdict_schema() -> dict[str, Any]:
-    """Return the JSON Schema (2020-12) of verdict.json, schema 1. Later versions may add keys, and remove none."""
+    """Return the JSON Schema (2020-12) of verdict.json, schema 1. Later versions may add keys."""
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "pytest-pveha verdict",
-        "description": "What one run proved. Durations in seconds; value is null when censored or not measured.",
+        "description": "The verdicts of one run. Durations in seconds; value is null if censored or not measured.",
         **_of_model(Verdict),
         "additionalProperties": True,
     }

@@ -1,8 +1,4 @@
-"""Names the phase that made a guest miss its objective, in the finding's remedy and in its field ``slow_phase``.
-
-The test stays rejected. But ``judge.statements`` turns that failure into a warning for each statement that isn't about
-this phase.
-"""
+"""Names the phase that made a guest miss its objective, in the finding's remedy and in its field ``slow_phase``."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ from itertools import combinations
 from typing import Annotated, Final
 
 from pytest_pveha.judge.stored_come_back import ComeBack
-from pytest_pveha.judge.stored_tests import CANT_TELL, JudgedTest, VerdictOfTest
+from pytest_pveha.judge.stored_tests import CANT_TELL, JudgedTest
 from pytest_pveha.logbook.kinds import ForecastGuest, GateCheck, NodeUpdate, RecordedApproval, UpdatedSoftware
 from pytest_pveha.logbook.shape import AnyObject, Later, Omitted, Published, Shape, Unwritten, model
 from pytest_pveha.terms.durations import elapsed
@@ -40,7 +40,7 @@ _OF_RESTORES: Final = Published(enum=[*WORST_FIRST, *UNCOUNTED, None])
 Moment = Annotated[str | None, Published(type=["string", "null"], format="date-time")]
 
 
-# --- what the run has proven
+# --- what the run has found
 
 
 @model
@@ -71,57 +71,6 @@ class Unproven(Shape):
     @property
     def remedy(self) -> str:
         return self.finding.remedy if self.finding else ""
-
-
-@model
-class ListedResult(Shape):
-    id: str = ""
-    verdict: VerdictOfTest = CANT_TELL
-
-
-@model
-class JudgedStatement(Shape):
-    """A statement of ``judge.statements``, judged against all suites."""
-
-    id: str = ""
-    question: str = ""
-    verdict: Annotated[str, Published(enum=[*WORST_FIRST, "not applicable", "warning"])] = CANT_TELL
-    reason: str = ""
-    tests: Sequence[ListedResult] = ()
-    """Each of its tests that was in the run."""
-    left_out: Later[Sequence[str]] = ()
-    """The codes of the reasons why others of its tests weren't in the run."""
-
-
-@model
-class CoverageCell(Shape):
-    """A fault on a node or guest, with its last proof. An empty role stands for any role."""
-
-    fault: str = ""
-    role: str = ""
-    subject: str = ""
-    proven: Moment = None
-    run: str | None = None
-    age: float | None = None
-    """Seconds from the proof to the end of this run."""
-    here: Annotated[str | None, Published(enum=[*WORST_FIRST, None])] = None
-    """The worst verdict of this run's tests of the cell; None if there was none."""
-
-
-@model
-class UncountedRun(Shape):
-    run: str = ""
-    reason: str = ""
-
-
-@model
-class CoverageMap(Shape):
-    """The coverage map after the run."""
-
-    proven: int = 0
-    of: int = 0
-    cells: Sequence[CoverageCell] = ()
-    uncounted: Sequence[UncountedRun] = ()
 
 
 @model
@@ -361,8 +310,6 @@ class Verdict(Shape):
     gate: Gate = field(default_factory=Gate)
     tests: Sequence[JudgedTest] = ()
     not_proven: Sequence[Unproven] = ()
-    requirements: Sequence[JudgedStatement] = ()
-    coverage: CoverageMap = field(default_factory=CoverageMap)
     nodes: Later[Mapping[str, Annotated[str, Published(enum=list(WORST_FIRST))]]] = field(default_factory=dict)
     """Node → the verdict about its loss."""
     come_back: Omitted[ComeBack | None] = None

@@ -21,10 +21,9 @@ from pytest_pveha.judge import (
     updated_versions,
     watched_update,
 )
-from pytest_pveha.judge.alerts import QUESTION, alert_findings, alerted, alerts_answer, unproven_alerts
+from pytest_pveha.judge.alerts import QUESTION, alert_findings, alerted, unproven_alerts
 from pytest_pveha.judge.ceph_stalls import ceph_stalls
 from pytest_pveha.judge.come_back import ComingBack
-from pytest_pveha.judge.coverage import coverage
 from pytest_pveha.judge.gate import guests_then_and_now, judge_end, judge_gate, why_not_ready
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.guest_outages import guest_outages
@@ -33,7 +32,6 @@ from pytest_pveha.judge.one_test import ABSENT, causes_of, judged, left_out, ver
 from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import RunFacts
 from pytest_pveha.judge.restores import restores
-from pytest_pveha.judge.statements import answers
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import (
     Alerts,
@@ -41,8 +39,6 @@ from pytest_pveha.judge.stored_verdict import (
     CampaignStep,
     ChangedLevel,
     Gate,
-    JudgedStatement,
-    ListedResult,
     SiteAtEnd,
     Unproven,
     Verdict,
@@ -55,7 +51,7 @@ from pytest_pveha.logbook.rules import UNNUMBERED
 from pytest_pveha.terms import verdicts
 from pytest_pveha.terms.finding import Finding, in_words
 from pytest_pveha.terms.found_guests import guest_changes
-from pytest_pveha.terms.left_out import RULED_OUT
+from pytest_pveha.terms.left_out import RESET_NOT_GRANTED, RULED_OUT
 from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.updates import WATCH
 from pytest_pveha.terms.verdicts import ALERTS, GATE, RUN, UNCOUNTED
@@ -126,7 +122,6 @@ def judge_facts(facts: RunFacts) -> Verdict:
         time=spent(facts),
         approval=_approval(opened.approval),
         campaign=_campaign(opened.campaign),
-        requirements=() if only_watched else _requirements(facts, tests, alerts),
         update=watched_update.summary(facts),
         updated_software=facts.updated_software,
         updated_nodes=tuple(facts.updated_nodes.values()),
@@ -137,7 +132,6 @@ def judge_facts(facts: RunFacts) -> Verdict:
         guest_changes=guest_changes(*guests_then_and_now(facts)),
         production=production.treatment(facts),
         come_back=come_back.answers(),
-        coverage=coverage(tests, facts),
         nodes=node_verdicts(tests, facts),
         restores=None if only_watched else restores(tests, facts),
         levels=ChangedLevel.each(levels.to_json()),
@@ -163,18 +157,6 @@ def _worst_verdict(tests: Sequence[JudgedTest], run_findings: Sequence[Finding])
     for finding in run_findings:
         candidates.append(finding.verdict)
     return verdicts.worst(candidates, "not proven")
-
-
-def _requirements(facts: RunFacts, tests: Sequence[JudgedTest], alerts: Alerts | None) -> tuple[JudgedStatement, ...]:
-    """Judge the statements about the site. Only a site that names its monitoring has a statement about alerts."""
-    # a test that met a dirty site before its fault says nothing against its statement
-    tests = [replace(test, verdict="inconclusive") if test.without_fault else test for test in tests]
-    statements = list(answers(tests, facts))
-    if alerts is not None:
-        verdict, reason = alerts_answer(alerts)
-        test_verdict = "accepted" if verdict == "warning" else verdict
-        statements.append(JudgedStatement(ALERTS, QUESTION, verdict, reason, (ListedResult(ALERTS, test_verdict),)))
-    return tuple(statements)
 
 
 def _unselected_tests(facts: RunFacts) -> list[tuple[str, Finding]]:
@@ -205,6 +187,9 @@ def _unproven_parts(
         unproven.append((GATE, finding))
     unproven.extend(_absent_parts(facts))
     unproven.extend(trials.ungranted(facts.opened))
+    for test_id, _title, reason in recorded.left_out(facts.opened, "not_asked"):
+        if reason.code == RESET_NOT_GRANTED.name:
+            unproven.append((test_id, reason))
     for finding in facts.opened.without_turn:
         unproven.append((NO_TURN, finding))
     return unproven

@@ -198,7 +198,7 @@ class SnapshotLine(LineData):
 
 @model
 class EarlierProof(Shape):
-    """When and where a cell of the coverage map was proven."""
+    """When and where a fault on a node or guest was proven."""
 
     fault: str = ""
     role: str = ""

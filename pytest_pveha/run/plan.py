@@ -40,7 +40,7 @@ REPEATED = 2000
 once, under ``down``: 32 nodes with 1,000 guests took 148 MB otherwise."""
 
 PROVEN_OF = {"sid": "guests", "storage": "storages", "switch": "switches"}
-"""The field that names a fault's target → the kind of target in the coverage map. The default is nodes."""
+"""The field that names a fault's target → the kind of target. The default is nodes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +117,7 @@ class PlanScene:
 
 
 def proves(kind: str) -> tuple[str, str]:
-    """Return the fault's row in the coverage map, and its kind of target: ``nodes``, ``guests``, ``storages``…"""
+    """Return what the fault proves, and its kind of target: ``nodes``, ``guests``, ``storages``…"""
     fault = by_kind()[kind]
     return fault.proves or kind, PROVEN_OF.get(fault.hits, "nodes")
 

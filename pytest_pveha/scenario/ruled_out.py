@@ -12,7 +12,7 @@ from pytest_pveha.terms.left_out import RULED_OUT
 
 
 def rule_out(why: str) -> NoReturn:
-    """Skip the test as not applicable. The statement that it belongs to warns, with this reason."""
+    """Skip the test as not applicable. The record names this reason."""
     raise as_skip(RuledOut(why))
 
 

@@ -69,7 +69,7 @@ WAS_RESET: Final = define(
 )
 UNSEEN_SHUTDOWN: Final = define(
     "shutdown-not-seen",
-    "we can't tell whether {subject} shut down cleanly, so its reboot doesn't count for the coverage",
+    "we can't tell whether {subject} shut down cleanly, so its reboot doesn't count as tested",
     "Run “journalctl -b -1 -e” on {subject}; if that boot is missing, set Storage=persistent in journald.conf",
     "warning",
 )

@@ -84,7 +84,7 @@ NOT_APPLICABLE: Final = _reason("not-applicable", "{why}", "", "not applicable")
 RULED_OUT: Final = _reason(
     "ruled-out", "{why}", "If you need this proven, change the site and describe it in the inventory", "not applicable"
 )
-"""The site isn't built for the test's fault. The run's verdict stays; its statement warns."""
+"""The site isn't built for the test's fault. The run's verdict stays."""
 WAIVED: Final = _reason(
     "waived", "{why} ({owner}, until {until})", "Remove the cause before the waiver expires, and run the test", "waived"
 )

@@ -30,7 +30,6 @@ def made_run(*, scenarios: int = 23, guests: int = 6) -> Run:
             timelines.append(timeline)
     tests += [_guest_test(guest) for guest in ids]
     tests += [_left_out(number) for number in range(34)]
-    judged = [{"id": test["id"], "verdict": test["verdict"]} for test in tests]
     verdict = {
         "schema": 1,
         "run": "20260102T080000Z-7f3a90c2",
@@ -44,23 +43,6 @@ def made_run(*, scenarios: int = 23, guests: int = 6) -> Run:
         "not_proven": [samples.unproven("lost_writes", samples.found("no guest is a canary", "not proven"))],
         "levels": [],
         "tests": tests,
-        "requirements": [
-            {
-                "id": f"question-{number}",
-                "question": "Guests survive a storage outage or a failover to a replica",
-                "verdict": "rejected" if number < 4 else "not proven",
-                "reason": "storage/test_shared_storage.py::test_the_server_is_no_single_point_of_failure: not selected",
-                "left_out": [],
-                "tests": judged[number * 2 : number * 2 + 9],
-            }
-            for number in range(18)
-        ],
-        "coverage": {
-            "proven": guests,
-            "of": 2 * guests,
-            "cells": [_cell(fault, guest) for fault in ("guest-killed", "guest-moved", *FAULTS) for guest in ids],
-            "uncounted": [],
-        },
         "campaign": None,
         "approval": None,
         "left": {"compared": True, "differences": [], "surroundings": ["nft tables of pve1: ip mangle → nothing"]},
@@ -162,11 +144,3 @@ def _check(number: int) -> dict[str, str]:
         "saw": "token 3.125 s on every node",
         "advice": "",
     }
-
-
-def _cell(fault: str, guest: str) -> dict[str, Any]:
-    proven = {"proven": "2026-01-02T08:00:00.000000Z", "run": "r", "age": 0.0, "here": "accepted"}
-    return {"fault": fault, "role": "", "subject": guest, **(proven if fault == "guest-killed" else _NEVER)}
-
-
-_NEVER = dict.fromkeys(("proven", "run", "age", "here"))

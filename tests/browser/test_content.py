@@ -58,11 +58,11 @@ def test_an_error_is_rounded_up() -> None:
 
 @pytest.mark.slow
 def test_every_part_of_the_page_names_guests() -> None:
-    """Findings, the statements and a test's details all have the name beside the id."""
+    """Findings and a test's details all have the name beside the id."""
     verdict, timelines, environment = made_run(scenarios=4)
-    reason = verdict["requirements"][0]["reason"] = verdict["tests"][6]["reason"]
+    reason = verdict["tests"][6]["reason"]
     page = report_html(verdict, timelines, environment)
-    assert page.count(reason.replace("vm:101", "registry.internal.example.org (vm:101)")) == 3
+    assert page.count(reason.replace("vm:101", "registry.internal.example.org (vm:101)")) == 2
 
 
 def measured(*values: Any, **more: Any) -> Claim:

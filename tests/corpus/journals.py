@@ -91,8 +91,6 @@ def results(verdict: Mapping[str, Any]) -> Iterator[str]:
     yield f"gate: {verdict['gate']['verdict']}"
     yield from (line for test in verdict["tests"] if test["id"] == "gate" for line in _findings(test))
     yield f"tests: {_counted(test['verdict'] for test in verdict['tests'])}"
-    yield f"questions: {_counted(row['verdict'] for row in verdict['requirements'])}"
-    yield f"coverage: {_counted(cell['here'] or 'untested' for cell in verdict['coverage']['cells'])}"
     yield f"not proven: {len(verdict['not_proven'])}"
     if verdict["time"] is not None:
         yield f"time: {' '.join(f'{key}={value}' for key, value in sorted(verdict['time'].items()))}"

@@ -20,7 +20,6 @@ _COLUMNS = 80
 _SECTION = re.compile(r"^=+ (results|acceptance record) =+$", re.MULTILINE)
 _CONTROL = re.compile(r"\x1b(\[[\d;?]*[A-Za-z]|[78D])|\r")
 _QUOTES = re.compile("[`“”]")
-_DENIED = "not proven yet The cluster survives the sudden loss of a node"
 
 
 @dataclass(frozen=True)
@@ -177,8 +176,6 @@ def _run_and_record(run: Path, folder: Path, *, healthy: bool) -> Iterator[Viola
             yield _differ(f"{test} is {result} in the run, and {in_record} in its record.")
     if report.title == "Accepted" and set(states.values()) == {"proven"}:
         yield from _compare(report, record, "title", "answer")
-        if _DENIED in _plain(_read(run / "report.html").partition('<h2 id="asked">')[2].partition("</section>")[0]):
-            yield _differ(f"The record proves the loss of each node, and the report says: {_DENIED}")
 
 
 def _covers_whom_it_says(folder: Path) -> Iterator[Violation]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import lzma
 import tomllib
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -15,7 +15,6 @@ import pytest
 from pytest_pveha.judge import caveats, classic
 from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.judge.gathering import gather
-from pytest_pveha.judge.statements import REQUIREMENTS, answers
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.journal import Line, read
@@ -160,16 +159,6 @@ def test_a_power_cut_is_green_only_if_a_guest_recovered(name: str, shown: str, n
         one for one in classic.results(JudgedTest.each(judged(name).tests.values())) if one.classic.id == "power-cut"
     )
     assert (cut.shown, cut.note) == (shown, note)
-
-
-@pytest.mark.parametrize(("name", "verdict"), [("0ab8f284", "accepted"), ("f7ff943c", "not proven")])
-def test_guests_that_stay_down_prove_no_failover(name: str, verdict: str) -> None:
-    """Only the power losses count here, so a missing test can't be the cause."""
-    lines = journal(name)
-    whole = gather([replace(lines[0], data={**lines[0].data, "not_selected": []}), *lines[1:]])
-    asked = [one for one in REQUIREMENTS if one.id in ("restart-delay", "hard-failure", "failover-failback")]
-    table = [replace(one, tests=("nodes/test_power_loss.py",)) for one in asked]
-    assert [one.verdict for one in answers(judge(lines).tests, whole, table)] == [verdict, "accepted", verdict]
 
 
 def test_spared_guests_only_migrated() -> None:

@@ -16,6 +16,7 @@ from pytest_pveha.cli.describe.files import data_of, recorded
 from pytest_pveha.cli.init_update import CHANGED, UNCHANGED, update
 from pytest_pveha.errors import UnsafeTarget
 from pytest_pveha.inventory import load
+from pytest_pveha.logbook.journal import read
 from pytest_pveha.logbook.rules import other_rules
 from pytest_pveha.results.comparison.baseline import choose
 from pytest_pveha.results.history import history
@@ -108,9 +109,9 @@ def test_the_next_run_continues_them(bench: Bench) -> None:
     let_production_crash(bench.project / "sim-3node.yml")
     result = bench.pytest("--inventory=sim-3node.yml", POWER_LOSS)
     assert result.code == 0, result.text
-    coverage = result.verdict["coverage"]
-    assert coverage["uncounted"] == []
-    assert {cell["run"] for cell in coverage["cells"]} >= {PINNED, SECOND}
+    lines = read(result.folder / "journal.jsonl")
+    (earlier,) = (line.data["earlier"] for line in lines if line.kind == "history")
+    assert {run["run"] for run in earlier["runs"]} >= {PINNED, SECOND}
     comparison = json.loads((result.folder / "environment.json").read_bytes())["comparison"]
     assert comparison["baseline"]["run"] == PINNED
     assert comparison["rows"]

@@ -17,6 +17,7 @@ from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.kinds import KINDS
 from pytest_pveha.logbook.open_runs import open_faults
 from tests.support.journal_builder import TEST, accepted_run, chained, changed, replaced
+from tests.support.proofs import shown_by
 
 INVENTORIES = [
     pytest.param(release, path.stem, id=f"{release.name}-{path.stem}")
@@ -75,7 +76,7 @@ def test_every_fault_is_judged(release: Path) -> None:
         for kind in ("inject", "effect", "heal", "healed", "close"):
             entries = changed(entries, f"fault.{kind}", fault=plan["fault"])
         verdict = judge(chained(entries))
-        cells = [cell for cell in verdict.coverage.cells if cell.here == "accepted"]
+        cells = shown_by(chained(entries))
         assert [cell.subject for cell in cells] == sorted(proves), plan["type"]
         assert {test.verdict for test in verdict.tests} == {"accepted"}, plan["type"]
 

@@ -6,12 +6,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.judge.timeline import ChartedAnswers, Expectation, ProbeTimeline, TestTimeline
 from pytest_pveha.results.report.html import render
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.terms import left_out
+from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, Kind, State
 from pytest_pveha.terms.finding import Code, Finding, in_words, literal
 
 GUESTS = {101: "db-1", 102: "db-2", 103: "web-1", 104: "web-2", 105: "mail", 106: "registry.internal.example.org"}
@@ -206,49 +208,6 @@ def run(*, rejected: bool = False, simulated: bool = True) -> tuple[dict[str, An
             ],
             "tests": [gate, *(test for test, _ in tests), ceph],
             "levels": [],
-            "requirements": [
-                {
-                    "id": "hard-failure",
-                    "question": "The cluster survives the sudden loss of a node",
-                    "verdict": "rejected" if rejected else "accepted",
-                    "left_out": [],
-                    "reason": "2 tests accepted, none worse",
-                    "tests": [{"id": test["id"], "verdict": test["verdict"]} for test, _ in tests],
-                },
-                {
-                    "id": "restore",
-                    "question": "Backups restore completely and in time",
-                    "verdict": "not proven",
-                    "reason": "backup/test_restore.py was not part of this run",
-                    "tests": [],
-                    "left_out": [],
-                },
-            ],
-            "coverage": {
-                "proven": 1,
-                "of": 2,
-                "cells": [
-                    {
-                        "fault": "power-cut",
-                        "role": "crm-master",
-                        "subject": "pve1",
-                        "proven": "2025-12-01T08:00:00.000000Z",
-                        "run": "0c1d2e3f",
-                        "age": 2764800.0,
-                        "here": None,
-                    },
-                    {
-                        "fault": "power-cut",
-                        "role": "crm-master",
-                        "subject": "pve2",
-                        "proven": None,
-                        "run": None,
-                        "age": None,
-                        "here": "rejected",
-                    },
-                ],
-                "uncounted": [{"run": "20251101T080000Z-deadbeef", "reason": "changed since it was sealed"}],
-            },
             "campaign": {"seed": 7, "scenarios": 2, "steps": [{"step": 1, "id": tests[0][0]["id"]}]}
             if rejected
             else None,
@@ -268,3 +227,10 @@ def run(*, rejected: bool = False, simulated: bool = True) -> tuple[dict[str, An
             "guests": {f"vm:{vmid}": name for vmid, name in GUESTS.items()},
         },
     )
+
+
+def with_record(states: dict[str, State], why: str = "") -> dict[str, Any]:
+    """Return an environment.json in which the record has these states of the classic tests."""
+    names = {classic.id: classic.name for classic in CLASSICS}
+    needs = [AcceptanceCriterion(Kind.TEST, key, names[key], state, why) for key, state in states.items()]
+    return {"completeness": Completeness(tuple(needs), (), "").to_json()}

@@ -12,11 +12,10 @@ from pytest_pveha.acceptance.counting.site_as_seen import SiteAsSeen
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.inventory.standby import ALL_TIERS
 from pytest_pveha.inventory.waivers import waives
-from pytest_pveha.judge.statements import is_named
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.lists import in_order
-from pytest_pveha.terms.pytest_ids import target_of, without_target
+from pytest_pveha.terms.pytest_ids import is_named, target_of, without_target
 from pytest_pveha.terms.verdicts import COME_BACK, GATE, Outcome
 
 

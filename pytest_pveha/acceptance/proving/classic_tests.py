@@ -19,14 +19,13 @@ from pytest_pveha.acceptance.what_counts import ClassicResult, Evidence
 from pytest_pveha.inventory.power import controls, means_of
 from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.judge.classic import Classic
-from pytest_pveha.judge.statements import is_named
 from pytest_pveha.terms import refusals, words
 from pytest_pveha.terms.come_back import PROCESS_ONLY
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.configuration import Topic
 from pytest_pveha.terms.expectations import NO_PROGRAMS
 from pytest_pveha.terms.finding import Finding
-from pytest_pveha.terms.pytest_ids import without_target
+from pytest_pveha.terms.pytest_ids import is_named, without_target
 from pytest_pveha.terms.shutdown_policies import set_to_migrate
 from pytest_pveha.terms.verdicts import Outcome
 

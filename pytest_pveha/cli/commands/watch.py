@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import json
-import subprocess
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import complain, reading
 from pytest_pveha.errors import PvehaError, Unrecorded, UsageError
@@ -22,8 +20,6 @@ if TYPE_CHECKING:
 
 CANT_TELL = 6
 UNRECORDED = 8
-COLLECTING = 120.0
-"""Seconds for listing the site's tests."""
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -130,31 +126,9 @@ def _open(
     evidence.compare_with(earlier, options.baseline, watched=True)
     selected = [{"id": UPDATE, "title": TITLE}]
     opened = Run(inventory, reports, _Progress().tell)
-    opened.open(Plan(WATCH, selected, wanted=_provable(inventory, reports), history=earlier, destructive=False))
+    opened.open(Plan(WATCH, selected, history=earlier, destructive=False))
     _say(f"cluster {inventory.name}: run {opened.id}, evidence in {opened.folder}")
     return opened, evidence
-
-
-def _provable(inventory: InventoryFile, reports: Path) -> list[dict[str, Any]]:
-    """Let pytest list what the site's tests can prove, for the report's coverage. If that fails, warn and return []."""
-    from pytest_pveha.cli.pytest_command import pytest_on
-    from pytest_pveha.hooks import provable
-
-    words = [*pytest_on(inventory.path, reports, "destructive"), "--collect-only", "-qq", "-p", provable.__name__]
-    with contextlib.suppress(OSError, ValueError, subprocess.TimeoutExpired):
-        listed = subprocess.run(
-            [*words, "-p", "no:cacheprovider"],
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=COLLECTING,
-            check=False,
-        )
-        for line in listed.stdout.splitlines():
-            if line.startswith(provable.BEGIN):
-                return list(json.loads(line.removeprefix(provable.BEGIN)))
-    _say("warning: the cluster's tests can't be listed (`pveha plan` says why), so the coverage shows no gaps")
-    return []
 
 
 def _seal(opened: Run, evidence: ResultFiles, verdict: Verdict) -> list[str]:

@@ -10,8 +10,8 @@ from typing import Any
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.judge import recovery_times
-from pytest_pveha.judge.coverage import Proof, proofs
 from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.proofs import Proof, proofs, provable
 from pytest_pveha.judge.records import RunFacts, TestFacts
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import Verdict
@@ -59,6 +59,8 @@ class HistoryEntry(Shape):
     """The SHA-256 of the inventory file."""
     proofs: tuple[Proof, ...] = ()
     """What this run proved."""
+    provable: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Each kind of fault that the site's tests could inject → its possible targets."""
     seconds: Mapping[str, float] = field(default_factory=dict)
     """Test → seconds of the site's time that it took, if it was accepted or not applicable."""
     accepted: tuple[str, ...] = ()
@@ -138,6 +140,7 @@ def entry(folder: str, lines: list[Line], verdict: Verdict, facts: RunFacts | No
         past=PastRun(verdict.run, verdict.finished or "", verdict.verdict, opened.pve, _is_whole(facts, verdict)),
         inventory=opened.inventory_sha256,
         proofs=tuple(proofs(tests, facts)),
+        provable=provable(facts),
         seconds=_seconds(lines, tests),
         accepted=tuple(plain(test.id) for test in tests if test.is_accepted),
         samples=tuple(samples(facts, lines, tests)),

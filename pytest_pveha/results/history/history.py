@@ -9,7 +9,7 @@ from functools import reduce
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha.judge.coverage import Proof
+from pytest_pveha.judge.proofs import Proof
 from pytest_pveha.judge.recovery_times import updated
 from pytest_pveha.logbook.kinds import RecoveryTimes
 from pytest_pveha.results.history.agenda import Agenda

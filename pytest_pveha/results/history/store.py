@@ -17,7 +17,7 @@ from typing import Final
 from pytest_pveha.results.history.entry import HistoryEntry
 
 NAME: Final = ".history.sqlite"
-FORMAT: Final = 9
+FORMAT: Final = 10
 """The version of the rows. Raise it if entries get other content: then all folders are read again."""
 
 _PATIENCE: Final = 5.0

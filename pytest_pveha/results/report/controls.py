@@ -10,12 +10,11 @@ from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from pytest_pveha.judge.statements import is_named
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.results.report.badges import badge, for_a_test
 from pytest_pveha.results.report.results import word_of_test
-from pytest_pveha.results.report.statements import statement
+from pytest_pveha.terms.pytest_ids import is_named
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,12 +103,6 @@ def _control(control: Control, verdict: Verdict) -> dict[str, Any]:
 
 def _supports(control: Control, verdict: Verdict) -> Iterator[_Support]:
     """Yield the run's result for each statement and test that the control names."""
-    tests = {test.id: test for test in verdict.tests}
-    rows = {row.id: row for row in verdict.requirements}
-    for question in control.questions:
-        if question in rows:
-            judged = statement(rows[question], tests)
-            yield _Support(judged.text, judged.word, judged.tests)
     for path in control.tests:
         for title, word in _counted(test for test in verdict.tests if is_named(path, test.id)):
             yield _Support(title, word)

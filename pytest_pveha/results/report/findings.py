@@ -18,7 +18,6 @@ from pytest_pveha.results.report.warnings import warnings
 from pytest_pveha.terms import words
 from pytest_pveha.terms.finding import Finding, some
 from pytest_pveha.terms.left_out import WAIVED
-from pytest_pveha.terms.lists import abridged
 from pytest_pveha.terms.pytest_ids import function_of
 from pytest_pveha.terms.verdicts import END, GATE, RUN
 
@@ -32,7 +31,6 @@ _IMPACT: Final = {
 }
 _UNKNOWN: Final = "The run doesn't show how the cluster behaves in this case."
 
-_MOST_STATEMENTS: Final = 3
 _MOST_TEXTS: Final = 10
 
 
@@ -133,7 +131,7 @@ def _of_tests(run: StoredRun, cause: Finding, tests: Sequence[JudgedTest], owner
         badge=result,
         title=f"{label}: {title}",
         observation=observation,
-        impact=_impact(verdict, ids, run.verdict),
+        impact=_IMPACT.get(verdict, _UNKNOWN),
         remedy=words.named(words.as_sentence(cause.remedy), names),
         owner=owner,
         due=due,
@@ -157,22 +155,6 @@ def _warnings(run: StoredRun, owner: str) -> Iterator[Problem]:
             tests=group.tests,
             command=f"pveha explain {shlex.quote(group.code)}",
         )
-
-
-def _impact(test_verdict: str, tests: Sequence[str], verdict: Verdict) -> str:
-    """Return what that verdict of the tests means, and name the statements that it fails or leaves open."""
-    skipped_verdicts = ["accepted", "warning", "not applicable"]
-    if test_verdict == "rejected":
-        skipped_verdicts.append("not proven")  # a failure names only the statements that it fails
-    concerned = []
-    for statement in verdict.requirements:
-        if statement.verdict not in skipped_verdicts and any(test.id in tests for test in statement.tests):
-            concerned.append(f"“{statement.question}”")
-    text = _IMPACT.get(test_verdict, _UNKNOWN)
-    if not concerned:
-        return text
-    named = abridged(concerned, _MOST_STATEMENTS, clauses=True)
-    return f"{text} {'Not met' if test_verdict == 'rejected' else 'Not proven yet'}: {named}."
 
 
 def _command(tests: Sequence[str], inventory: str) -> str:

@@ -50,7 +50,7 @@ def _gaps(verdict: Verdict) -> Iterator[tuple[str, str]]:
             unselected[item.reason, item.remedy] += 1
         elif item.finding and item.code == left_out.NOT_GRANTED.name:
             ungranted.add(item.finding.fields["kind"])
-        else:
+        elif item.code != left_out.RESET_NOT_GRANTED.name:
             unmeasured.append(item.id)
     if not verdict.is_steered:  # an update selects its tests itself
         yield from _gaps_of_selection(verdict, unselected)
@@ -65,7 +65,7 @@ def _gaps_of_selection(verdict: Verdict, unselected: Counter[tuple[str, str]]) -
     for (why, remedy), count in unselected.items():
         yield f"{counted(count, 'test')} {why}", remedy
     reset = left_out.RESET_NOT_GRANTED
-    if any(reset.name in statement.left_out for statement in verdict.requirements):
+    if any(item.code == reset.name for item in verdict.not_proven):
         yield "Tests that may reset the whole cluster didn't run", reset.remedy
 
 

@@ -1,4 +1,4 @@
-"""report.html: one page on what was proven, what was not, and how to check it.
+"""report.html: one page on what was tested, with which result, and how to check it.
 
 This module prepares everything that the template shows, from verdict.json, the journal's timelines and
 environment.json. It reads no clock, network or other file, so the same input gives the same bytes.
@@ -21,7 +21,7 @@ from markupsafe import Markup
 from pytest_pveha.judge import naming
 from pytest_pveha.judge.outages import OUTAGE_MEASURES
 from pytest_pveha.judge.stored_tests import JudgedTest
-from pytest_pveha.judge.stored_verdict import CoverageMap, SiteAtEnd, Verdict
+from pytest_pveha.judge.stored_verdict import SiteAtEnd, Verdict
 from pytest_pveha.judge.timeline import TestTimeline
 from pytest_pveha.logbook.evidence.manifest import AUTHORITY, TIMESTAMP, UNLISTED
 from pytest_pveha.logbook.evidence.sshsig import NAMESPACE
@@ -31,7 +31,6 @@ from pytest_pveha.results.report import (
     come_back,
     compared,
     controls,
-    coverage,
     downtime,
     restores,
     results,
@@ -46,7 +45,6 @@ from pytest_pveha.results.report.gaps import gaps
 from pytest_pveha.results.report.glossary import GLOSSARY
 from pytest_pveha.results.report.key_figures import key_figures
 from pytest_pveha.results.report.single_test import details, has_details
-from pytest_pveha.results.report.statements import Statement, further, statements
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import COVERS, NEXT, NOTHING_NEXT, summarise
 from pytest_pveha.results.report.trend_chart import trend_chart
@@ -65,8 +63,6 @@ _MOST_DETAILS: Final = 12
 """How many runs of a scenario have their details in the page: the worst ones."""
 _MOST_OPEN: Final = 3
 """How many findings have the details of a test open from the start, also on paper."""
-_LONGEST_WHY: Final = 300
-"""Characters of the reason for a statement's result. The findings have the whole reasons."""
 _MOST_NAMES: Final = 20
 """How many names a list has before it only counts."""
 
@@ -147,7 +143,6 @@ class _Page:
             "alerts": alerts.table(verdict.alerts, self._names),
             "repaired": list(verdict.repairs.items()),
             "controls": [] if verdict.is_watched else controls.supported(verdict, environment.controls),
-            "coverage": _coverage(verdict.coverage),
             "stalls": [stalls.in_words(stall) for stall in verdict.stalls],
             "downtime": downtime.table(verdict, self._names),
             "come_back": come_back.section(run, self._names, scope.requirements(run)),
@@ -171,7 +166,6 @@ class _Page:
         anchors = {test.id: f"test-{number}" for number, test in enumerate(detailed, start=1)}
         return {
             **self._about_findings(anchors),
-            **self._about_statements(anchors),
             "steps": [_listed(test, anchors) for test in ran if not is_test(test.id)],
             "scenarios": scenarios.table(scenario_tests, self._timelines, anchors, self._names) if ran else None,
             "checks": [_listed(test, anchors) for test in ran if _is_passed_check(test)],
@@ -179,12 +173,6 @@ class _Page:
             "without_details": len(ran) - len(detailed),
             "untested": self._untested(tests, ran),
         }
-
-    def _about_statements(self, anchors: Mapping[str, str]) -> dict[str, Any]:
-        """Return a row for each statement about the site, and one sentence for the open ones that weren't tested."""
-        all_statements = statements(self._verdict)
-        shown = [row for row in all_statements if row.tested or row.word != results.OPEN]
-        return {"statements": [self._statement(row, anchors) for row in shown], "further": further(all_statements)}
 
     def _about_findings(self, anchors: dict[str, str]) -> dict[str, Any]:
         """Return the findings with links to their tests, and the tests whose details are open at first."""
@@ -261,18 +249,6 @@ class _Page:
         }
         return [(name, value) for name, value in facts.items() if value]
 
-    def _statement(self, row: Statement, anchors: Mapping[str, str]) -> dict[str, Any]:
-        """Return the template's variables for one statement, with links to its tests."""
-        return {
-            "text": row.text,
-            "badge": badge(row.word),
-            "folded": not row.tested,
-            "note": row.note,
-            "reason": words.short(words.named(row.reason, self._names), _LONGEST_WHY),
-            "tests": [_listed(test, anchors) for test in row.tests[:_MOST_NAMES]],
-            "number": len(row.tests),
-        }
-
 
 class _Untested(NamedTuple):
     verdict: str
@@ -295,18 +271,6 @@ def _with_observations(test: JudgedTest, timeline: TestTimeline | None) -> Judge
 def _versions(of_nodes: Mapping[str, str]) -> str:
     nodes_with = grouped(sorted(of_nodes), lambda node: of_nodes[node])
     return "; ".join(f"{version} on {abridged(nodes, _MOST_NAMES)}" for version, nodes in nodes_with.items())
-
-
-def _coverage(coverage_map: CoverageMap) -> dict[str, Any] | None:
-    """Return the faults that some run has tried; None if there are none."""
-    rows = []
-    for row in coverage.rows(coverage_map):
-        proven = abridged(row.proven, _MOST_NAMES)
-        never = abridged(row.never, _MOST_NAMES)
-        rows.append({"fault": row.fault.replace("-", " "), "role": row.role, "proven": proven, "never": never})
-    if not rows and not coverage_map.uncounted:
-        return None
-    return {"rows": rows, "uncounted": coverage_map.uncounted}
 
 
 def _gate(verdict: Verdict) -> dict[str, Any]:

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from pytest_pveha.judge.stored_tests import Claim, Phase
-from pytest_pveha.results.report import picture
+from pytest_pveha.judge.stored_tests import Claim, JudgedTest, Phase
+from pytest_pveha.results.report import picture, results
 from pytest_pveha.results.report.answer import Answer
 from pytest_pveha.results.report.causes import GuestNames
 from pytest_pveha.results.report.picture import Bar, Lane, Mark, Picture
@@ -54,22 +54,54 @@ class LossTimeline:
 
 
 def timeline(row: ClassicTest, names: GuestNames, answer: Answer | None) -> LossTimeline | None:
-    """Return the timeline of the classic test's row; None if the cluster wasn't seen to miss a node."""
-    phases = {phase.name: phase for phase in row.phases if phase.name in _STAGES}
-    if _MISSED not in phases or row.verdict is Outcome.STALE:
+    """Return the timeline of the record's row; None if it is stale, or the cluster wasn't seen to miss a node."""
+    if row.verdict is Outcome.STALE:
+        return None
+    return _timeline(_Loss(row.phases, row.recoveries, row.isolated, row.verdict is Outcome.ACCEPTED), names, answer)
+
+
+def timeline_of_tests(tests: Sequence[JudgedTest], names: GuestNames, answer: Answer | None) -> LossTimeline | None:
+    """Return the timeline of the test with the worst verdict, and among those with the slowest recovery."""
+    test = max((test for test in tests if test.phases), key=_badness, default=None)
+    if test is None:
+        return None
+    return _timeline(_Loss(test.phases, _recoveries(test), "isolation" in test.means, test.is_accepted), names, answer)
+
+
+class _Loss(NamedTuple):
+    """What one test has measured after a node was lost."""
+
+    phases: Sequence[Phase]
+    recoveries: Sequence[Claim]
+    isolated: bool
+    is_accepted: bool
+
+
+def _recoveries(test: JudgedTest) -> list[Claim]:
+    return [claim for claim in test.claims_of("recovery_time") if claim.low is not None]
+
+
+def _badness(test: JudgedTest) -> tuple[int, float]:
+    slowest = max((claim.at_worst for claim in _recoveries(test)), default=0.0)
+    return -results.WORST_FIRST.index(results.word(test.verdict)), slowest
+
+
+def _timeline(loss: _Loss, names: GuestNames, answer: Answer | None) -> LossTimeline | None:
+    phases = {phase.name: phase for phase in loss.phases if phase.name in _STAGES}
+    if _MISSED not in phases:
         return None
     if _RUNNING in phases:  # the choice of nodes is shown only if no start followed
         phases.pop(_PLACED, None)
     # guests that missed their RTO come before all others
-    slowest_first = sorted(row.recoveries, key=lambda claim: (claim.verdict != "rejected", -claim.at_worst))
+    slowest_first = sorted(loss.recoveries, key=lambda claim: (claim.verdict != "rejected", -claim.at_worst))
     shown = slowest_first[:_MOST_GUESTS]
     times = {name: _when(phase) for name, phase in phases.items()}
     if _RUNNING in phases:
-        times[_RUNNING] = _restarted_within(phases[_RUNNING], row.phases)
+        times[_RUNNING] = _restarted_within(phases[_RUNNING], loss.phases)
     stages = [Stage(name, times[phase]) for phase, name in _STAGES.items() if phase in phases]
     stages += _response(shown[0] if shown else None)
 
-    lanes = [_lane_of_guest(claim, names, is_accepted=row.verdict is Outcome.ACCEPTED) for claim in shown]
+    lanes = [_lane_of_guest(claim, names, is_accepted=loss.is_accepted) for claim in shown]
     if _FENCED in phases:
         waiting = Bar(0.0, phases[_FENCED].start, "step", ("HA waits until the node is surely off", "HA waits"))
         lanes.insert(0, Lane("Cluster", (waiting,)))
@@ -78,9 +110,9 @@ def timeline(row: ClassicTest, names: GuestNames, answer: Answer | None) -> Loss
 
     more = len(slowest_first) - len(shown)
     return LossTimeline(
-        title="Measured after a node was isolated" if row.isolated else "Measured after a node lost power",
+        title="Measured after a node was isolated" if loss.isolated else "Measured after a node lost power",
         stages=tuple(stages),
-        picture=picture.draw(lanes, _marks(phases, times, is_isolated=row.isolated)),
+        picture=picture.draw(lanes, _marks(phases, times, is_isolated=loss.isolated)),
         note=f"These are the worst {len(shown)} of the node's {len(slowest_first)} guests." if more else "",
     )
 

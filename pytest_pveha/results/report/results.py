@@ -6,8 +6,9 @@ Files keep the judge's verdicts. Every place that people read gets its word from
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import chain
 from typing import Final
 
 from pytest_pveha.judge import classic, stand_ins
@@ -17,7 +18,7 @@ from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.results.report.values import ClassicTest, worst_claims
 from pytest_pveha.terms import figures, words
-from pytest_pveha.terms.completeness import Completeness, State
+from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, State
 from pytest_pveha.terms.verdicts import Outcome
 
 PROVEN: Final = "proven"
@@ -197,6 +198,24 @@ def of_test(test: JudgedTest) -> ResultRow:
 def _longest_downtime(claims: Iterable[Claim]) -> Claim | None:
     downtimes = [claim.felt for claim in claims]
     return max(filter(None, downtimes), key=lambda downtime: downtime.low or 0.0, default=None)
+
+
+def of_requirement(needed: AcceptanceCriterion, shown: classic.Classic, tests: Sequence[JudgedTest]) -> ResultRow:
+    """Return the record's answer about a classic test, with the figure of one run's tests of it.
+
+    A test that has failed or is unclear shows as that, whatever the record says.
+    """
+    worst = min((UNCLEAR if test.without_fault else word(test.verdict) for test in tests), key=WORST_FIRST.index)
+    result_word = word(needed.state) if worst == PROVEN else worst
+    claim = shown.worst_figure(tests)
+    if claim and claim.verdict == Outcome.ACCEPTED and worst != PROVEN:
+        claim = None  # a figure that was met must not adorn a failure
+    felt = None
+    if claim:
+        felt = _longest_downtime(chain.from_iterable(test.claims_of(claim.measure) for test in tests))
+    explains_itself = result_word == FAILED and claim is not None and claim.verdict == Outcome.REJECTED
+    note = "" if explains_itself else words.first_sentences(needed.why, _LONGEST_WHY)
+    return _result(needed.name, result_word, claim, felt, note)
 
 
 def word_of_classic(row: ClassicTest, progress: Completeness | None) -> str:

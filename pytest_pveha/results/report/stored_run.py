@@ -6,11 +6,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from pytest_pveha.judge import classic
 from pytest_pveha.judge.recovery import GuestRecovery, recoveries_of
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.logbook.shape import Shape, model
-from pytest_pveha.results.report.values import ClassicTest
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Completeness, NextStep
 
@@ -109,7 +107,6 @@ class StoredRun:
 
     verdict: Verdict
     environment: Environment
-    classics: Sequence[ClassicTest]
     forecasts: Sequence[GuestRecovery]
     completeness: Completeness | None
     """How far the site's acceptance has come with this run; None if the run didn't store that."""
@@ -123,7 +120,6 @@ class StoredRun:
         return cls(
             verdict=judged,
             environment=known,
-            classics=[ClassicTest.of(result) for result in classic.of_run(judged)],
             forecasts=recoveries_of(judged.come_back),
             completeness=Completeness.from_json(known.completeness) if known.completeness else None,
         )

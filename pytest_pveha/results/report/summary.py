@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from pytest_pveha.judge import endings, naming
+from pytest_pveha.judge.classic import CLASSICS, POWER_CUT, named_like
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import Unproven, Verdict
 from pytest_pveha.judge.verdict import NOT_RUN, UNFINISHED
@@ -25,7 +26,7 @@ from pytest_pveha.results.report.stored_run import Environment, StoredRun
 from pytest_pveha.results.report.values import ClassicTest
 from pytest_pveha.results.report.warnings import main_warnings, warnings
 from pytest_pveha.terms import durations, words
-from pytest_pveha.terms.completeness import Completeness, NextStep, State
+from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.pasting import shell_word
@@ -77,7 +78,7 @@ class Summary:
     """What passed, or the main cause."""
     scope: tuple[scope.Fact, ...]
     results: tuple[ResultRow, ...]
-    """The classic tests, or the figures of a watched update."""
+    """The record's answers about the classic tests, or the figures of a watched update."""
     left_out: str
     """Names the classic tests that aren't among them."""
     timeline: power_cut.LossTimeline | None
@@ -149,9 +150,8 @@ def summarise(run: StoredRun) -> Summary:
     verdict = run.verdict
     guests = {**come_back.names(run.forecasts), **run.environment.guests}
     names = GuestNames(guests, verdict.production.test_guests)
-    classics = [] if verdict.is_watched else run.classics
+    classics = _rows_of_record(run)
     test_words = _words_of_tests(verdict)
-    ran = [row for row in classics if row.verdict not in (Outcome.NOT_TESTED, Outcome.NOT_APPLICABLE)]
     reasons = _causes(verdict, names)
     if _can_be_continued(run.environment.steps):
         reasons = [replace(cause, remedy="") if cause.remedy in _ONLY_GO_ON else cause for cause in reasons]
@@ -159,7 +159,7 @@ def summarise(run: StoredRun) -> Summary:
     is_dirty = Outcome.of(verdict.verdict) is Outcome.DIRTY
     tested = [node for node, result in verdict.nodes.items() if results.word(result) != results.OPEN]
     covered = scope.facts(
-        test_words, len(ran), scope.requirements(run), run.forecasts, is_dirty=is_dirty, nodes_of_run=tested
+        test_words, len(classics), scope.requirements(run), run.forecasts, is_dirty=is_dirty, nodes_of_run=tested
     )
     owners_answer = _answer(run, names)
     progress = run.completeness
@@ -169,11 +169,11 @@ def summarise(run: StoredRun) -> Summary:
         verdict=_with_its_record(run),
         sentence=_accepted(run, classics, test_words) if verdict.is_accepted else _not_accepted(verdict, reasons),
         scope=(*covered, *scope.production(scope.Harm.of(verdict), guests)),
-        results=tuple(_watched(run) if verdict.is_watched else [results.of_classic(row, progress) for row in ran]),
-        left_out=left_out(classics) if ran else "",
-        timeline=timeline(classics, names, owners_answer),
+        results=tuple(_watched(run) if verdict.is_watched else classics),
+        left_out=_left_out_of_run(progress, classics) if progress and classics else "",
+        timeline=power_cut.timeline_of_tests(POWER_CUT.ran_among(verdict.tests), names, owners_answer),
         causes=tuple(reasons),
-        steps=_steps(run, signable=verdict.is_accepted and bool(ran)),
+        steps=_steps(run, signable=verdict.is_accepted and any(named_like(test.id) for test in verdict.counted_tests)),
         notes=tuple(_notes(run, names)),
         facts=_facts(verdict, run.environment),
         answer=owners_answer,
@@ -181,6 +181,26 @@ def summarise(run: StoredRun) -> Summary:
         record=run.environment.record,
         change=before_and_after(run),
     )
+
+
+def _rows_of_record(run: StoredRun) -> list[ResultRow]:
+    """Return what the record said after the run about each of its classic tests; nothing if that isn't stored."""
+    if run.completeness is None or run.verdict.is_watched:
+        return []
+    rows = []
+    for classic in CLASSICS:
+        needed = run.completeness.classic(classic.id)
+        tests = classic.ran_among(run.verdict.tests)
+        if needed and any(classic.is_shown_by(test.id) or not test.is_accepted for test in tests):
+            rows.append(results.of_requirement(needed, classic, tests))
+    return rows
+
+
+def _left_out_of_run(progress: Completeness, rows: Sequence[ResultRow]) -> str:
+    """Return the sentences that name the classic tests without a row on a run's page."""
+    with_row = {row.name for row in rows}
+    not_applicable = [classic.name for classic in CLASSICS if progress.classic(classic.id) is None]
+    return _left_out(not_applicable, [needed.name for needed in progress.of(Kind.TEST) if needed.name not in with_row])
 
 
 def _with_its_record(run: StoredRun) -> str:
@@ -259,11 +279,15 @@ def classics_passed(
     if not applying:
         return "Nothing failed, but none of the classic tests ran."
     proven = sum(results.word_of_classic(row, progress) == results.PROVEN for row in applying)
-    kind = "applicable classic test" if any(row.verdict is Outcome.NOT_APPLICABLE for row in rows) else "classic test"
-    which = f"the {_NUMBERS[len(applying)]} {kind}s" if len(applying) > 1 else f"the only {kind}"
+    which = _the_classics(len(applying), all_apply=all(row.verdict is not Outcome.NOT_APPLICABLE for row in rows))
     if any(row.verdict is Outcome.WAIVED for row in rows):
         which += " without a waiver"
     return _passed(which, proven, len(applying), nodes, test_guests=test_guests)
+
+
+def _the_classics(count: int, *, all_apply: bool) -> str:
+    kind = "classic test" if all_apply else "applicable classic test"
+    return f"the {_NUMBERS[count]} {kind}s" if count > 1 else f"the only {kind}"
 
 
 def what_failed(main: VerdictReason, entries: Sequence[JudgedTest], which: str = "") -> str:
@@ -289,12 +313,13 @@ def _which(first: str, verdict: str, entries: Sequence[JudgedTest]) -> str:
 
 def left_out(rows: Sequence[ClassicTest]) -> str:
     """Return the sentences that name the classic tests without a result."""
-    labels = {Outcome.NOT_APPLICABLE: "Not applicable to this cluster", Outcome.NOT_TESTED: "Not part of this run"}
-    sentences = []
-    for outcome, label in labels.items():
-        if names := [row.name for row in rows if row.verdict == outcome]:
-            sentences.append(f"{label}: {'; '.join(names)}.")
-    return " ".join(sentences)
+    not_applicable = [row.name for row in rows if row.verdict is Outcome.NOT_APPLICABLE]
+    return _left_out(not_applicable, [row.name for row in rows if row.verdict is Outcome.NOT_TESTED])
+
+
+def _left_out(not_applicable: Sequence[str], not_tested: Sequence[str]) -> str:
+    labels = {"Not applicable to this cluster": not_applicable, "Not part of this run": not_tested}
+    return " ".join(f"{label}: {'; '.join(names)}." for label, names in labels.items() if names)
 
 
 def timeline(rows: Sequence[ClassicTest], names: GuestNames, told: Answer | None) -> power_cut.LossTimeline | None:
@@ -316,7 +341,7 @@ def _passed(which: str, proven: int, total: int, nodes: Sequence[str], *, test_g
     return f"Nothing failed, and {share} of {which} passed{where}{method}."
 
 
-def _accepted(run: StoredRun, rows: Sequence[ClassicTest], tests: Sequence[str]) -> str:
+def _accepted(run: StoredRun, rows: Sequence[ResultRow], tests: Sequence[str]) -> str:
     """Return the sentence that explains an accepted run. ``tests`` has the word of each test."""
     verdict = run.verdict
     if verdict.update:
@@ -326,11 +351,12 @@ def _accepted(run: StoredRun, rows: Sequence[ClassicTest], tests: Sequence[str])
     if not tests:
         return "Only the run's own checks and steps ran, because no selected test applies to the cluster."
     on_test_guests = _measured_test_guests(verdict)
-    applying = [row for row in rows if not row.verdict.is_left_out]
-    failed_earlier = results.FAILED in [results.word_of_classic(row, run.completeness) for row in applying]
-    if {row.verdict for row in applying} == {Outcome.ACCEPTED} and not failed_earlier:
+    row_words = [row.word for row in rows]
+    has_all_classics = run.completeness is not None and 0 < len(rows) == len(run.completeness.of(Kind.TEST))
+    if has_all_classics and results.FAILED not in row_words:
         nodes = [node for node, result in verdict.nodes.items() if result == "accepted"]
-        return classics_passed(rows, run.completeness, nodes, test_guests=on_test_guests)
+        which = _the_classics(len(rows), all_apply=len(rows) == len(CLASSICS))
+        return _passed(which, row_words.count(results.PROVEN), len(rows), nodes, test_guests=on_test_guests)
     which = "the only test" if len(tests) == 1 else f"the {len(tests)} tests"
     if tests == [results.PROVEN, results.PROVEN]:
         which = "both tests"

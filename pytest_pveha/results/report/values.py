@@ -1,4 +1,4 @@
-"""A stored verdict as page one and the record read it: printable, and with its classic tests."""
+"""A stored verdict as page one and the record read it, and the row of a classic test."""
 
 from __future__ import annotations
 

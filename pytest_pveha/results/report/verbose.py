@@ -1,4 +1,4 @@
-"""What ``-v`` adds to the end of a run: each test with its figures, the statements, and the coverage."""
+"""What ``-v`` adds to the end of a run: each test with its figures, and what was left out."""
 
 from __future__ import annotations
 
@@ -7,8 +7,7 @@ from typing import Final
 
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.judge.stored_verdict import TimeSpent, Verdict
-from pytest_pveha.results.report import badges, coverage, results
-from pytest_pveha.results.report.statements import further, statements
+from pytest_pveha.results.report import badges, results
 from pytest_pveha.results.report.values import worst_claims
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.left_out import UNASKED
@@ -24,7 +23,7 @@ def detail_lines(verdict: Verdict) -> list[str]:
 
 
 def _details(verdict: Verdict) -> Iterator[str]:
-    """Yield the lines of the verbose report: the time spent, the gate, each test, and what is proven or left out."""
+    """Yield the lines of the verbose report: the time spent, the gate, each test, and what was left out."""
     if verdict.time:
         yield _time_spent(verdict.time)
     if verdict.campaign:
@@ -35,8 +34,6 @@ def _details(verdict: Verdict) -> Iterator[str]:
         if test.id != GATE:
             yield from _test(test)
     yield from _not_proven(verdict)
-    yield from _statements(verdict)
-    yield from _coverage(verdict)
     for difference in verdict.left.differences:
         yield _row("changed", difference)
     if outside := [test for test in verdict.tests if not test.counts and test.id != GATE]:
@@ -106,41 +103,6 @@ def _not_proven(verdict: Verdict) -> Iterator[str]:
         yield "not proven:"
     for item in left:
         yield f"  {'the run as a whole' if item.id == RUN else item.id}: {item.reason}"
-
-
-def _statements(verdict: Verdict) -> Iterator[str]:
-    """Yield the statements with their results. Those without any share a line."""
-    rows = statements(verdict)
-    if rows:
-        yield f"what this run proves{_simulated(verdict)}:"
-    for row in rows:
-        if not row.tested:
-            continue
-        if row.word == results.PROVEN:
-            yield _row(row.word, row.text)
-        elif row.note:
-            yield _row(row.word, f"{row.text}. {row.note} Still open: {row.reason}")
-        else:
-            yield _row(row.word, f"{row.text}: {row.reason}")
-    if texts := [row.text for row in rows if row.word == results.NO_RESULT]:
-        yield _row(results.NO_RESULT, "; ".join(texts))
-    if sentence := further(rows):
-        yield f"  {sentence}"
-
-
-def _coverage(verdict: Verdict) -> Iterator[str]:
-    """Yield the faults that were tried so far, and the runs that don't count, under one heading."""
-    lines = coverage.lines(verdict.coverage)
-    if lines or verdict.coverage.uncounted:
-        yield f"faults that this run and earlier ones have tried{_simulated(verdict)}:"
-    for line in lines:
-        yield f"  {line}"
-    for run in verdict.coverage.uncounted:
-        yield f"  not counted: {run.run}: {run.reason}"
-
-
-def _simulated(verdict: Verdict) -> str:
-    return " (SIMULATED)" if verdict.simulated else ""
 
 
 def _row(verdict: str, text: str) -> str:

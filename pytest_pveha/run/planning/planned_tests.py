@@ -9,7 +9,7 @@ from typing import Any
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.handles.cluster.cluster import MAX_WORKERS
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.judge.coverage import plain_role
+from pytest_pveha.judge.proofs import plain_role
 from pytest_pveha.run.plan import PlannedTest, PlanScene, proves
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.selection.due import has_only_first_role
@@ -23,7 +23,7 @@ from pytest_pveha.terms.run_plan import RunPlan
 def to_prove(tests: Iterable[SuiteTest], inventory: InventoryFile) -> list[dict[str, Any]]:
     """Return a row for each fault and role that the tests could prove, with the nodes, guests or other subjects.
 
-    The report compares these rows with the results to show its coverage. Background faults don't count. A test with
+    The record compares these rows with the results to say what is untested. Background faults don't count. A test with
     several kinds of fault counts for no particular role.
     """
     subjects = {

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import re
-
 import pytest
 
 from tests.support import whole_run
+from tests.support.proofs import shown_by
 
 TEST = whole_run.ROOT / "suites/nodes/test_watchdog.py::test_starved_lrm_resets_its_node"
 
@@ -18,13 +17,9 @@ def test_a_watchdog_that_nobody_tried_is_named() -> None:
         inventory = here.inventory(boot_seconds=40, defects=["last-watchdog-never-bites"])
         outcome = whole_run.run(inventory, here, suites=TEST)
     assert {test["verdict"] for test in outcome.verdict["tests"]} == {"accepted"}, outcome.output
-    (answer,) = (row for row in outcome.verdict["requirements"] if row["id"] == "watchdog")
-    tried = {line.data["params"]["node"] for line in outcome.journal if line.kind == "fault.plan"}
-    missing = sorted({"pve1", "pve2", "pve3"} - tried)
-    assert "pve3" in missing
-    assert answer["verdict"] == "not proven"
-    told = f"nodes/test_watchdog.py: no result for {', '.join(missing)}, in this run or an earlier one"
-    assert answer["reason"].endswith(told)
+    shown = {cell.subject for cell in shown_by(outcome.journal)}
+    assert shown
+    assert "pve3" not in shown
 
 
 @pytest.mark.proof
@@ -38,6 +33,4 @@ def test_a_guest_that_nobody_tried_is_named(name: str, test: str) -> None:
         inventory = here.inventory(boot_seconds=40, defects=[name])
         outcome = whole_run.run(inventory, here, "-k", "101", suites=whole_run.ROOT / "suites" / "guests")
     assert {test["verdict"] for test in outcome.verdict["tests"]} == {"accepted"}, outcome.output
-    (answer,) = (row for row in outcome.verdict["requirements"] if row["id"] == "each-guest")
-    assert answer["verdict"] == "not proven"
-    assert re.search(rf"{test}: no result for [^;]*vm:106", answer["reason"]), answer["reason"]
+    assert {cell.subject for cell in shown_by(outcome.journal)} == {"vm:101"}

@@ -27,9 +27,6 @@ def ruled_out(outcome: Outcome, name: str) -> list[str]:
     tests = [test for test in outcome.verdict["tests"] if name in test["id"]]
     found = {(test["verdict"], finding["code"]) for test in tests for finding in test["findings"]}
     assert found == {("not applicable", "ruled-out")}, outcome.output
-    (question,) = [row for row in outcome.verdict["requirements"] if row["id"] == "network-loss"]
-    assert question["verdict"] != "accepted"
-    assert tests[0]["reason"] in question["reason"]
     return [test["reason"] for test in tests]
 
 

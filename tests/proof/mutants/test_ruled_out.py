@@ -8,6 +8,7 @@ import pytest
 
 from tests.proof.mutants.sites import SITES
 from tests.support import whole_run
+from tests.support.proofs import shown_by
 from tests.support.whole_run import Outcome, Place
 
 pytestmark = pytest.mark.usefixtures("file_in_process")
@@ -63,10 +64,7 @@ def test_what_the_design_rules_out_is_not_applicable() -> None:
         outcome = planned_and_played(inventory, here, " or ".join((*ruled_out, "test_killed and 101")))
     for name in ruled_out:
         assert result(outcome, name) == {("not applicable", "ruled-out")}, name
-    assert {cell["fault"] for cell in outcome.verdict["coverage"]["cells"] if cell["proven"]} == {"guest-killed"}
-    for question in outcome.verdict["requirements"]:
-        if any(name in str(question["tests"]) for name in ruled_out):
-            assert question["verdict"] in ("warning", "not proven"), question
+    assert {cell.fault for cell in shown_by(outcome.journal)} == {"guest-killed"}
 
 
 @pytest.mark.slow
@@ -77,7 +75,7 @@ def test_a_run_whose_only_test_is_ruled_out_warns_and_proves_nothing() -> None:
         )
         outcome = planned_and_played(inventory, here, "test_guests_outlast_a_silent_server")
     assert "[multipath-queueing]" in outcome.output
-    assert [cell for cell in outcome.verdict["coverage"]["cells"] if cell["proven"]] == []
+    assert shown_by(outcome.journal) == []
 
 
 @pytest.mark.slow

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.simulated.plugin.plugin_kit import ROOT, Bench
+from tests.support.proofs import shown_in
 
 PAGE = (ROOT / "docs" / "how-to" / "extend.md").read_text(encoding="utf-8")
 PLUGINS = (ROOT / "contributing" / "plugins.md").read_text(encoding="utf-8")
@@ -61,8 +62,7 @@ def test_a_fault_of_another_package_is_one(project: Bench, with_package: dict[st
 
     ran = project.pytest(*inventory, **with_package)
     assert ran.test("without_time")["verdict"] == "accepted", ran.text
-    cells = ran.verdict["coverage"]["cells"]
-    assert {cell["subject"] for cell in cells if cell["fault"] == "time-lost" and cell["here"] == "accepted"}
+    assert "time-lost" in {cell.fault for cell in shown_in(ran.folder)}
     assert project.register == []
 
 

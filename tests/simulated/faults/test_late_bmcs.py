@@ -224,7 +224,9 @@ def test_a_closed_network_rejects_only_on_demand(demand: dict[str, str], verdict
         inventory["objectives"].update(demand)
         YAML().dump(inventory, path)
         judged = whole_run.run(path, place, "-m", "readiness", suites=whole_run.ROOT / "suites/fencing").verdict
-    assert [row["verdict"] for row in judged["requirements"] if row["id"] == "fence-paths"] == [verdict]
+    (test,) = (test for test in judged["tests"] if "test_every_node_reaches_every_bmc" in test["id"])
+    broken = [claim for claim in test["claims"] if claim["measure"] == "broken_paths"]
+    assert {claim["verdict"] for claim in broken} == {verdict}
     assert code in {finding["code"] for test in judged["tests"] for finding in test["findings"]}
 
 

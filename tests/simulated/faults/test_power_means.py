@@ -66,9 +66,8 @@ def test_an_isolated_node_that_its_watchdog_does_not_reset_is_rejected_and_heale
 
 @pytest.mark.proof
 def test_without_bmcs_the_physical_power_cut_is_not_repeated() -> None:
-    """The power loss has used the PDU, and proves the statement."""
+    """The power loss has used the PDU."""
     with whole_run.place() as here:
         inventory = here.inventory(**NO_BMCS, pdus=True)
         outcome = whole_run.run(inventory, here, "-k", "power_loss_of_one_node or physical_power_cut")
     assert means(outcome) == ["pdu", "pdu"], outcome.output
-    assert {row["id"]: row["verdict"] for row in outcome.verdict["requirements"]}["physical-power-cut"] == "accepted"

@@ -74,5 +74,5 @@ def test_strong_values_are_brief_and_an_old_consent_fills_no_network(tmp_path: P
     assert plans == [("SlowNetwork", True), ("SlowNetwork", False)]
     assert max(line.data["seconds"] for line in outcome.journal if line.kind == "fault.arm") < 45
     assert any(line["kind"] == "membership" and line["left"] for line in outcome.truth)
-    (question,) = (row for row in outcome.verdict["requirements"] if row["id"] == "slow-network")
-    assert (question["verdict"], question["left_out"]) == ("not proven", ["not-granted"])
+    not_asked = outcome.journal[0].data["not_asked"]
+    assert {row["finding"]["code"] for row in not_asked if "test_saturated" in row["id"]} == {"not-granted"}

@@ -10,22 +10,21 @@ from typing import Any, cast
 import pytest
 
 from pytest_pveha.inventory import load
-from pytest_pveha.judge.statements import REQUIREMENTS, is_named
 from pytest_pveha.run.ready_checks import by_test
 from tests.proof.variants.variants import stretched_ceph
-from tests.simulated.plugin.plugin_kit import CALM, ROOT, SITE, Bench, Result
+from tests.simulated.plugin.plugin_kit import CALM, ROOT, SITE, Bench
 from tests.support import whole_run
 from tests.support.warm_start import run
 
 pytestmark = pytest.mark.usefixtures("file_in_process")
 
 FULL = SITE.replace("seed: 1,", "seed: 1, node_memory: 64 GiB, guest_memory: 48 GiB,")
+OF_THE_GATE = (
+    *(f"suites/readiness/test_{name}.py" for name in ("readiness", "ceph_readiness", "bonds", "interlock")),
+    "suites/stretched/test_layout.py",
+)
 CAPACITY = "suites/readiness/test_readiness.py::test_site_is_ready[capacity]"
 WAIVED = f"{FULL}waivers: [{{test: '{CAPACITY}', reason: ordered, owner: Jo, expires: 2099-01-01}}]\n"
-
-
-def statement(result: Result) -> str:
-    return str(next(row["verdict"] for row in result.verdict["requirements"] if row["id"] == "ready"))
 
 
 def pveha(bench: Bench, *words: str) -> tuple[int, str]:
@@ -38,19 +37,19 @@ def test_a_failure_rejects_the_run_and_refuses_no_other_test(bench: Bench) -> No
     bench.file("sim.yml", FULL)
     bench.suite(CALM.format("one").replace("CHECKS[0]", "CHECKS[1]"))
     result = bench.armed()
-    assert (result.code, statement(result)) == (1, "rejected"), result.text
+    assert (result.code, result.verdict["gate"]["verdict"]) == (1, "rejected"), result.text
     assert result.test("test_one")["verdict"] == "accepted"
     assert {one["code"] for one in result.test("gate")["findings"] if one["level"] != "warning"} == {"capacity"}
     assert bench.armed("--pveha-plan").code == 1
 
 
 @pytest.mark.slow
-def test_a_waived_check_leaves_only_the_statement_open(bench: Bench) -> None:
+def test_a_waived_check_rejects_nothing_and_is_not_proven(bench: Bench) -> None:
     bench.file("sim.yml", WAIVED)
     shutil.copytree(ROOT / "suites" / "readiness", bench.project / "suites" / "readiness")
     bench.suite(CALM.format("one").replace("CHECKS[0]", "CHECKS[1]"))
     result = bench.armed("-m", "destructive")
-    assert (result.code, statement(result)) == (0, "not proven"), result.text
+    assert result.code == 0, result.text
     assert "waived" in {row["finding"]["code"] for row in result.verdict["not_proven"]}
 
 
@@ -64,13 +63,12 @@ def test_check_does_not_say_ready_if_a_run_will_be_rejected(bench: Bench) -> Non
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["sim-hyperconverged", "sim-stretched"])
-def test_the_gate_has_the_checks_of_the_statements_tests(bench: Bench, name: str) -> None:
+def test_the_gate_has_the_checks_of_the_readiness_tests(bench: Bench, name: str) -> None:
     """By the ids that the suites give them, which waivers name."""
-    (ready,) = (one for one in REQUIREMENTS if one.id == "ready")
     path = ROOT / "inventories" / f"{name}.yml"
     words = ("--collect-only", "-q", "-p", "no:cacheprovider", f"--inventory={path}", "-m", "readiness")
-    listed = bench.pytest(*words, *{f"suites/{each}" for each in ready.tests}, cwd=ROOT).out.splitlines()
-    tests = {line for line in listed if "::" in line and not any(is_named(each, line) for each in ready.but)}
+    listed = bench.pytest(*words, *OF_THE_GATE, cwd=ROOT).out.splitlines()
+    tests = {line for line in listed if "::" in line and "test_no_watchdog_fired_by_itself" not in line}
     inventory = load(path)
     model = inventory.model
     site = SimpleNamespace(

@@ -8,6 +8,7 @@ from collections.abc import Callable
 
 import pytest
 
+from pytest_pveha.results.history import history
 from tests.simulated.plugin.plugin_kit import SITE, Bench, Result
 from tests.simulated.plugin.test_plugin_runs import OUTAGE
 
@@ -111,19 +112,6 @@ def test_the_runbook_grows_old_and_the_switches_stay_apart(years: tuple[Bench, d
         "late": "warning",
     }
     assert {answers(result)["fencing_network_is_apart"] for result in runs.values()} == {"accepted"}
-    rows = {row["id"]: row["verdict"] for row in runs["repeated"].verdict["requirements"]}
-    assert (rows["repeated"], rows["runbook"], rows["fence-network"]) == ("accepted", "accepted", "accepted")
-
-
-@pytest.mark.slow
-def test_what_was_proven_is_remembered_with_its_age(years: tuple[Bench, dict[str, Result]]) -> None:
-    """A run that breaks nothing shows the map of those before it."""
-    _, runs = years
-    (cell,) = [cell for cell in runs["soon"].verdict["coverage"]["cells"] if cell["proven"]]
-    assert (cell["fault"], cell["role"], cell["here"]) == ("power-cut", "other", None)
-    assert cell["run"] == runs["first"].verdict["run"]
-    assert 19 <= cell["age"] / 86400 <= 20
-    assert re.search(r"^  power-cut as other: passed on pve\d 19 days ago$", runs["soon"].out, re.M), runs["soon"].out
 
 
 @pytest.mark.slow
@@ -152,6 +140,6 @@ def test_a_run_that_was_changed_is_forgotten(years: tuple[Bench, dict[str, Resul
         (folder / "verdict.json").write_text(json.dumps(verdict | {"verdict": "accepted"}))
     result = bench.armed("-m", "readiness", "-v")
     assert answers(result)["repeated_after_updates_and_in_time"] == "not applicable"
-    assert result.verdict["coverage"]["proven"] == 0
-    assert len(result.verdict["coverage"]["uncounted"]) == len(folders)
-    assert f"  not counted: {folders[0].name}: changed since it was sealed: verdict.json" in result.out
+    uncounted = dict(history(bench.project / "reports", "bench", "bench", simulated=True).uncounted)
+    assert uncounted.keys() == {folder.name for folder in folders}
+    assert uncounted[folders[0].name].startswith("changed since it was sealed: verdict.json")

@@ -32,7 +32,7 @@ OLDER_CONSENT = {
         pytest.param(False, {"missing_tools": ["python3"]}, "python3-rbd", marks=pytest.mark.proof, id="no-python"),
     ],
 )
-def test_only_the_question_is_not_proven(consented: bool, simulator: dict[str, Any], remedy: str) -> None:
+def test_only_the_loads_figures_are_not_proven(consented: bool, simulator: dict[str, Any], remedy: str) -> None:
     consent = {"consent": OLDER_CONSENT | {"cluster": whole_run._template()["cluster"]["name"]}} if consented else {}
     with whole_run.place() as here:
         inventory = here.inventory({"ceph": {}, **consent}, ceph={"fill": 0.005, "down_out": "20 s"}, **simulator)
@@ -40,9 +40,6 @@ def test_only_the_question_is_not_proven(consented: bool, simulator: dict[str, A
         assert outcome.exit_code == 0, outcome.output
         assert [event for event in here.truth if event["kind"] == "rbd_image"] == []
         assert remedy in (outcome.folder / "report.html").read_text()
-    (question,) = [row for row in outcome.verdict["requirements"] if row["id"] == "osd-failure"]
-    assert question["verdict"] == "not proven"
-    assert remedy in question["reason"]
     (claims,) = [test["claims"] for test in outcome.verdict["tests"] if "lost_osd" in test["id"]]
     verdicts = {claim["measure"]: claim["verdict"] for claim in claims}
     assert (verdicts["rebuild_time"], verdicts["load_latency"]) == ("accepted", "not proven")

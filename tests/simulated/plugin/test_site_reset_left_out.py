@@ -22,7 +22,6 @@ def test_the_run_ends_with_0_and_resets_nothing() -> None:
         outcome = whole_run.run(here.inventory({"consent": CONSENT}), here, "-k", "test_quorum_loss")
     assert outcome.exit_code == 0, outcome.output
     assert not [line for line in outcome.truth if line["kind"] == "dead"]
-    (question,) = (row for row in outcome.verdict["requirements"] if RESET_NOT_GRANTED.name in row["left_out"])
-    assert question["verdict"] == "not proven"
+    assert RESET_NOT_GRANTED.name in {row["finding"]["code"] for row in outcome.verdict["not_proven"]}
     assert "test_long_loss_of_quorum_resets_the_site" in outcome.output
     assert "--consent --site-reset" in outcome.output.partition("not covered by this run:")[2]

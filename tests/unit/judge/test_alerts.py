@@ -180,7 +180,6 @@ def test_a_short_fault_is_not_proven_and_decides_nothing() -> None:
     verdict = judged(lasts=30)
     assert (result(verdict), verdict.exit_code) == (SHORT, 0)
     assert [part.id for part in verdict.not_proven] == ["the alert for power cut"]
-    assert verdict.requirements[-1].verdict == "not proven"
     assert result(judged(DOWN, lasts=30)) == ACCEPTED
     assert result(judged(replace(DOWN, since=80), lasts=30)) == SHORT
 
@@ -246,7 +245,6 @@ def test_a_site_may_lower_it_to_a_warning() -> None:
     levels = [{"code": "no-alert", "level": "warning", "reason": "rules follow"}]
     verdict = judged(edit=lambda run: changed(run, "run.open", levels=levels))
     assert (verdict.exit_code, [one.code for one in verdict.warnings]) == (0, ["no-alert"])
-    assert verdict.requirements[-1].verdict == "warning"
 
 
 def test_a_run_without_alerts_says_nothing_of_them() -> None:

@@ -8,15 +8,14 @@ import pytest
 
 from pytest_pveha.judge import caveats
 from pytest_pveha.judge.caveats import Caveat
-from pytest_pveha.judge.classic import CLASSICS, ClassicOutcome, of_run, results
+from pytest_pveha.judge.classic import CLASSICS, ClassicOutcome, results
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.registry import MEASURES
-from pytest_pveha.judge.statements import REQUIREMENTS, is_named
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
-from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.kinds import ClaimLine
 from pytest_pveha.run.planning import catalogue
+from pytest_pveha.terms.pytest_ids import is_named
 from tests.corpus.journals import journal
 
 MINORITY, WITHOUT_DEVICE, SPLIT = CLASSICS[2].tests
@@ -35,8 +34,6 @@ def had(path: str, verdict: str, *claims: Claim) -> JudgedTest:
 def test_the_table_names_tests_and_measures_that_exist() -> None:
     known = [f"suites/{test.id}" for test in catalogue.tests()]
     paths = [path for classic in CLASSICS for path in (*classic.tests, *classic.related, *classic.besides)]
-    for requirement in REQUIREMENTS:
-        paths += requirement.core.tests if requirement.core else ()
     assert [path for path in paths if not any(is_named(path, test) for test in known)] == []
     assert {measure for classic in CLASSICS for measure in classic.measures} <= MEASURES.keys()
 
@@ -95,11 +92,6 @@ def test_the_figure_of_a_row_is_the_worst_of_all_its_tests() -> None:
     (killed,), (lost,) = CLASSICS[3].tests, CLASSICS[3].besides
     short, long = (Claim("write_stall", verdict="accepted", low=2, high=high, objective=60) for high in (2.9, 4.1))
     assert results([had(killed, "accepted", short), had(lost, "accepted", long)])[3].worst is long
-
-
-@pytest.mark.parametrize(("other", "shown"), [("not proven", "accepted"), ("inconclusive", "inconclusive")])
-def test_a_node_on_which_a_test_did_not_run_takes_nothing_from_its_pass_on_another(other: str, shown: str) -> None:
-    assert of_run(Verdict(tests=[had(f"{MINORITY}[a]", "accepted"), had(f"{MINORITY}[b]", other)]))[2].shown == shown
 
 
 def test_a_missed_figure_that_only_warns_is_not_green() -> None:

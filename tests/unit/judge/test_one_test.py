@@ -105,10 +105,10 @@ def test_a_guests_failure_replaces_only_the_warning_that_it_was_not_measured(
 
 
 @pytest.mark.parametrize(("scope", "answers"), [("all", True), ("watch", False)])
-def test_a_run_that_only_watched_answers_for_no_requirement_and_no_restore(scope: str, answers: bool) -> None:
+def test_a_run_that_only_watched_answers_for_no_restore(scope: str, answers: bool) -> None:
     opened, *rest = changed(accepted_run(), "run.open", scope=scope)
     verdict = judge(chained([opened, Entry("history", {"restores": [{"guest": "vm:101"}]}), *rest]))
-    assert (bool(verdict.requirements), bool(verdict.restores)) == (answers, answers)
+    assert bool(verdict.restores) is answers
 
 
 def test_a_verdicts_bytes_keep_other_alphabets() -> None:

@@ -14,11 +14,9 @@ from pytest_pveha.judge.claims import ClaimVerdict, evaluate
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.measures.rebuilds import BEFORE, REBUILDING, Writes
 from pytest_pveha.judge.one_test import judged
-from pytest_pveha.judge.records import RunFacts, TestFacts
-from pytest_pveha.judge.statements import REQUIREMENTS, answers
-from pytest_pveha.judge.stored_tests import JudgedTest
+from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.logbook import latency
-from pytest_pveha.logbook.kinds import ClaimLine, ExpectLine, LoadLine, LoadWindow, RunOpen
+from pytest_pveha.logbook.kinds import ClaimLine, ExpectLine, LoadLine, LoadWindow
 from pytest_pveha.terms.levels import Levels
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, fault, ns, seen
 
@@ -161,18 +159,3 @@ def test_a_load_is_no_incident_but_must_be_healed() -> None:
     assert [row.fault for row in test.background] == ["ceph-load-1"]
     assert "ceph-load-1" not in [row.fault for row in test.faults]
     assert judged(test, 5, Levels()).verdict == "dirty"
-
-
-@pytest.mark.parametrize(
-    ("load", "rules", "answer"),
-    [(LOAD, 5, "accepted"), (LoadLine(why_not="add `load`"), 5, "not proven"), (LoadLine(why_not="x"), 4, "accepted")],
-)
-def test_the_question_needs_a_measurement(load: LoadLine, rules: int, answer: str) -> None:
-    no_canary = claimed(rebuild(), "rebuild_slowdown", unwatched="no canary")
-    claims = (no_canary, claimed(replace(rebuild(), load=load), "load_slowdown"))
-    test_id = "suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt"
-    test = JudgedTest(test_id, verdict="accepted", claims=[claim.as_claim() for claim in claims])
-    table = [row for row in REQUIREMENTS if row.id == "osd-failure"]
-    (answered,) = answers([test], RunFacts(open=RunOpen(rules=rules)), table)
-    assert answered.verdict == answer
-    assert ("add `load`" in answered.reason) == (answer == "not proven")

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.judge.proofs import Cell
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.results.comparison.baseline import choose
 from pytest_pveha.results.history.entry import entry
@@ -31,6 +32,7 @@ from tests.support.journal_builder import (
     seen,
     task,
 )
+from tests.support.proofs import shown_by
 
 DOWN_100 = (("good", -30, -0.1), ("bad", 0, 100), ("good", 100.1, 300))
 DOWN_TWICE = (*DOWN_100[:1], ("bad", 0, 50), ("good", 50.1, 149.9), ("bad", 150, 200), ("good", 200.1, 300))
@@ -81,10 +83,6 @@ def judged(**changes: Any) -> dict[str, Any]:
     return judge(journal(**changes)).to_json()
 
 
-def proven(verdict: dict[str, Any]) -> list[tuple[str, str, str]]:
-    return [(cell["fault"], cell["role"], cell["subject"]) for cell in verdict["coverage"]["cells"] if cell["proven"]]
-
-
 def test_an_outage_counts_although_a_task_explains_it() -> None:
     verdict = judged()
     downtime = verdict["tests"][0]["claims"][0]
@@ -96,12 +94,12 @@ def test_a_reboot_has_the_role_that_its_node_had_before_the_shutdown() -> None:
     verdict = judged()
     (reboot,) = verdict["update"]["reboots"]
     assert 59 < reboot["low"] <= 61 <= reboot["high"] < 63
-    assert proven(verdict) == [("clean-reboot", "crm-master", "pve1")]
+    assert shown_by(journal()) == [Cell("clean-reboot", "crm-master", "pve1")]
 
 
 @pytest.mark.parametrize("change", [{"shutdown": "reset"}, {"shutdown": "unknown"}, {"exit_code": 2}])
 def test_only_a_clean_reboot_of_an_accepted_update_is_a_proof(change: dict[str, Any]) -> None:
-    assert proven(judged(**change)) == []
+    assert shown_by(journal(**change)) == []
 
 
 @pytest.mark.parametrize(

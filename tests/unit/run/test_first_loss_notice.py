@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.judge.coverage import Cell, Proof
+from pytest_pveha.judge.proofs import Cell, Proof
 from pytest_pveha.results.history import History
 from pytest_pveha.results.report.one_screen import COLUMNS
 from pytest_pveha.run.planning.notices import first_loss_notice

@@ -26,6 +26,7 @@ from pytest_pveha.sim.defects import DEFECTS
 from tests.corpus.journals import keep, keep_planted
 from tests.proof.mutants.sites import SITES
 from tests.support import whole_run
+from tests.support.proofs import shown_in
 from tests.support.updates import NEW, planted
 from tests.support.verdict_schema import validate_verdict
 from tests.support.warm_start import Ended, run
@@ -202,7 +203,7 @@ def test_nothing_undoes_the_update(here: Place, monkeypatch: pytest.MonkeyPatch)
 
 @pytest.mark.proof
 def test_a_rolling_reboot_is_measured_sealed_and_counted(here: Place) -> None:
-    """Each bound contains the truth. The next update is compared with this one, and keeps its proofs."""
+    """Each bound contains the truth. The next update is compared with this one."""
     key = here.folder / "key"
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
     inventory = site(here, update="rolling_reboot", canaries=True)
@@ -218,7 +219,7 @@ def test_a_rolling_reboot_is_measured_sealed_and_counted(here: Place) -> None:
         assert claim["high"] - 1 < claim["low"] <= true_downtime(here, int(claim["subject"][3:])) <= claim["high"]
     assert sum(claim["measure"] == "write_stall" for claim in claims) == 3
     assert found["left"]["differences"] == [f"Proxmox VE: 9.1.9 → {NEW}"]
-    assert found["coverage"]["proven"] == 3 < 20 < found["coverage"]["of"]
+    assert len(shown_in(first)) == 3
     assert pveha(here, "verify", first, "--allowed-signers", f"{key}.pub").returncode == 0
     assert pveha(here, "judge", first).returncode == 0
 
@@ -227,7 +228,6 @@ def test_a_rolling_reboot_is_measured_sealed_and_counted(here: Place) -> None:
     comparison = json.loads((here.latest / "environment.json").read_text())["comparison"]
     assert (comparison["baseline"]["run"], comparison["regression"]) == (found["run"], True)
     assert [row["of"] for row in comparison["rows"] if row["state"] == "worse"] == ["downtime"]
-    assert verdict(here)["coverage"]["proven"] == 3
 
 
 @pytest.mark.proof
@@ -252,7 +252,7 @@ def test_downtime_fails_an_update_against_its_own_objective_or_else_the_rto(here
     inventory = site(here, update="one_reboot", blocks={"objectives": objectives})
     assert pveha(here, "watch", inventory, "--for", "1 min").returncode == 1
     assert codes(here) >= {("fail", "downtime", "vm:101"), ("fail", "outage-above-rto", "vm:102")}
-    assert verdict(here)["coverage"]["proven"] == 0
+    assert shown_in(here.latest) == []
 
 
 @pytest.mark.proof
@@ -262,7 +262,7 @@ def test_a_planted_defect_is_caught(name: str, here: Place) -> None:
     inventory = site(here, name, update="one_reboot")
     ended = pveha(here, "watch", inventory, "--for", "3 min")
     found = verdict(here)
-    assert (ended.returncode, found["verdict"], found["coverage"]["proven"]) == (1, catch.verdict, 0), ended.output
+    assert (ended.returncode, found["verdict"], shown_in(here.latest)) == (1, catch.verdict, []), ended.output
     assert catch.found_in(found["tests"][0]), ended.output
     keep_planted(inventory, here.latest)
 

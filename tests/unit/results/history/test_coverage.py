@@ -1,4 +1,4 @@
-"""The map of what was ever proven: from accepted tests alone, of runs whose folders hold, and with every gap in it."""
+"""What was ever shown on which node or guest: by accepted tests alone, of runs whose folders hold."""
 
 from __future__ import annotations
 
@@ -11,13 +11,14 @@ import pytest
 
 from pytest_pveha.faults.rooms import SwitchLoss
 from pytest_pveha.faults.storage import StorageCut
-from pytest_pveha.judge.stored_verdict import UncountedRun, Verdict
+from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.proofs import Cell, provable
 from pytest_pveha.judge.verdict import dump, judge
 from pytest_pveha.logbook.evidence.manifest import write_manifest
 from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.results.history import History, history, plain
-from pytest_pveha.results.report.coverage import lines
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed, fault, replaced, run_open
+from tests.support.proofs import shown_by
 
 WANTED = [
     {"fault": "power-cut", "role": "crm-master", "of": "nodes", "subjects": ["pve1", "pve2"]},
@@ -34,58 +35,28 @@ def a_run(*, earlier: object = None, wanted: object = WANTED, **opened: Any) -> 
     return [run_open(**opened), Entry("history", {"earlier": earlier or {}, "wanted": wanted}), *entries[1:]]
 
 
-def in_words(verdict: Verdict) -> Sequence[str]:
-    return lines(verdict.coverage)
-
-
-def squares(verdict: Verdict) -> dict[tuple[str, str, str], tuple[str | None, str | None]]:
-    """Cell → run of its proof, and this run's verdict about it."""
-    cells = verdict.coverage.to_json()["cells"]
-    return {(cell["fault"], cell["role"], cell["subject"]): (cell["run"], cell["here"]) for cell in cells}
-
-
 def test_a_run_covers_what_it_proved_and_shows_what_it_did_not() -> None:
     """The victim in its role is proven now; whoever else is on the site, and was not tried, is a gap."""
-    verdict = judge(chained(a_run()))
-    assert squares(verdict) == {
-        ("guest-killed", "", "vm:101"): (None, None),
-        ("power-cut", "crm-master", "pve1"): ("r1", "accepted"),
-        ("power-cut", "crm-master", "pve2"): (None, None),
-        ("power-cut", "crm-master", "pve3"): (None, None),
-    }
-    shown = in_words(verdict)
-    assert shown == ["power-cut as crm-master: passed on pve1 now; never on pve2, pve3"]
+    lines = chained(a_run())
+    assert shown_by(lines) == [Cell("power-cut", "crm-master", "pve1")]
+    assert provable(gather(lines)) == {"guest-killed": ("vm:101",), "power-cut": ("pve1", "pve2", "pve3")}
 
 
 def test_what_was_not_accepted_proves_nothing() -> None:
-    """A rejected test leaves the gap, and says that it was tried; a trial or a fault that was never made, nothing."""
+    """A rejected test shows nothing, and neither does a trial."""
     missed = changed(a_run(), "audit", answer="no")
-    assert squares(judge(chained(missed)))["power-cut", "crm-master", "pve1"] == (None, "rejected")
-    assert "pve1 (rejected in this run)" in in_words(judge(chained(missed)))[0]
+    assert shown_by(chained(missed)) == []
     tried = replaced(a_run(), "fault.plan", lambda entry: Entry(entry.kind, entry.data | {"trial": True}, TEST))
-    assert squares(judge(chained(tried)))["power-cut", "crm-master", "pve1"] == (None, None)
+    assert shown_by(chained(tried)) == []
 
 
-def test_earlier_proofs_count_with_their_age() -> None:
-    """The newest proof of a cell is shown with its age; one that is no proof is left out, whatever it says."""
-    told = {"fault": "power-cut", "role": "crm-master", "subject": "pve2", "at": "2025-12-03T08:00:00Z", "run": "r0"}
-    older = told | {"at": "2025-11-03T08:00:00Z", "run": "r-older"}
-    odd = [told | {"subject": "pve3", "at": at} for at in ("", "yesterday", "2026-01-01", 7)]
-    verdict = judge(chained(a_run(earlier={"proofs": [told, older, *odd, 7], "uncounted": [{"run": "x"}]})))
-    assert squares(verdict)["power-cut", "crm-master", "pve2"] == ("r0", None)
-    assert squares(verdict)["power-cut", "crm-master", "pve3"] == (None, None)
-    assert "pve2 30 days ago" in in_words(verdict)[0]
-    assert verdict.coverage.uncounted == [UncountedRun("x", "")]
-
-
-def test_a_role_that_changes_nothing_is_anybodys() -> None:
-    """Where a fault is wanted in no role, a proof in any is one; and mains cut by hand are mains cut."""
+def test_mains_that_are_cut_by_hand_are_cut() -> None:
     wanted = [{"fault": "mains-cut", "role": "", "of": "nodes", "subjects": ["pve1"]}]
     entries = [
         Entry(each.kind, each.data | {"fault": "cord-pulled-1"}, each.test) if each.kind.startswith("fault.") else each
         for each in a_run(wanted=wanted)
     ]
-    assert squares(judge(chained(entries)))["mains-cut", "", "pve1"] == ("r1", "accepted")
+    assert [cell.fault for cell in shown_by(chained(entries))] == ["mains-cut"]
 
 
 def test_a_cut_is_proven_of_everybody_it_cut_off() -> None:
@@ -95,8 +66,7 @@ def test_a_cut_is_proven_of_everybody_it_cut_off() -> None:
         "fault.plan",
         lambda entry: fault("plan", type="PowerCut", params={"cut_off": ["pve1", "pve2"]}, undo={}),
     )
-    found = judge(chained(entries))
-    assert {cell[1:] for cell in squares(found)} == {("other", "pve1"), ("other", "pve2")}
+    assert {(cell.role, cell.subject) for cell in shown_by(chained(entries))} == {("other", "pve1"), ("other", "pve2")}
 
 
 @pytest.mark.parametrize(("kind", "params"), [(StorageCut.kind, "storage"), (SwitchLoss.kind, "switch")])
@@ -113,10 +83,10 @@ def test_what_all_nodes_share_is_proven_by_its_name(kind: str, params: str) -> N
         Entry(each.kind, each.data | {"fault": f"{kind}-1"}, each.test) if each.kind.startswith("fault.") else each
         for each in entries
     ]
-    found = squares(judge(chained(entries)))
-    assert found.keys() == {(kind, "", "one"), (kind, "", "another")}
-    assert found[kind, "", "one"][1] is not None
-    assert found[kind, "", "another"] == (None, None)
+    lines = chained(entries)
+    assert provable(gather(lines)) == {kind: ("another", "one")}
+    (planned_fault,) = gather(lines).faults
+    assert list(planned_fault.of) == ["one"]
 
 
 # what lies in the reports

@@ -10,7 +10,7 @@ from unittest.mock import patch
 import pytest
 
 from pytest_pveha.handles.guests.guest_devices import hardware
-from pytest_pveha.judge.coverage import Cell, Proof
+from pytest_pveha.judge.proofs import Cell, Proof
 from pytest_pveha.logbook.kinds import RecoveryTimes, Timed
 from pytest_pveha.results.history import History, history
 from pytest_pveha.results.history.entry import HistoryEntry, PastRun

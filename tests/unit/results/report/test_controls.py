@@ -7,13 +7,13 @@ from itertools import chain
 import pytest
 
 from pytest_pveha.cli.commands.report import FRAMEWORKS
-from pytest_pveha.judge.statements import REQUIREMENTS
 from pytest_pveha.results.report.badges import badge
 from pytest_pveha.results.report.controls import frameworks, supported
 from pytest_pveha.results.report.values import read_verdict
+from pytest_pveha.run.planning import catalogue
+from pytest_pveha.terms.pytest_ids import is_named
 from tests.support import report_samples as samples
 from tests.support.report_samples import report_html
-from tests.unit.judge.test_statements import there
 from tests.unit.results.report.test_html import Page
 
 CONTROLS = list(chain.from_iterable(framework.controls for framework in frameworks().values()))
@@ -21,8 +21,8 @@ CONTROLS = list(chain.from_iterable(framework.controls for framework in framewor
 
 def test_every_scenario_and_question_exists() -> None:
     """Each requirement names tests of the suites and questions of the site's owner."""
-    assert {path for control in CONTROLS for path in control.tests if not there(path)} == set()
-    assert {one for control in CONTROLS for one in control.questions} <= {each.id for each in REQUIREMENTS}
+    known = [f"suites/{test.id}" for test in catalogue.tests()]
+    assert all(any(is_named(path, test) for test in known) for control in CONTROLS for path in control.tests)
 
 
 def test_every_requirement_is_complete() -> None:
@@ -45,25 +45,13 @@ def test_results_are_ordered_by_requirement() -> None:
             {"id": f"{test}[crm-master]", "title": "Power loss", "verdict": "accepted", "claims": []},
             {"id": f"{combined}[other-1]", "title": "A guest dies", "verdict": "rejected"},
         ],
-        "requirements": [
-            {
-                "id": "hard-failure",
-                "question": "Survived?",
-                "verdict": "not proven",
-                "reason": "",
-                "tests": [{"id": f"{test}[{role}]", "verdict": "accepted"} for role in ("other-1", "crm-master")],
-            }
-        ],
     }
     (dora,) = supported(read_verdict(verdict), "dora")
     controls = {control["id"]: control for control in dora["controls"]}
-    question, scenario = controls["2024/1774 Art. 25(2)(a)"]["results"]
-    assert (question["text"], question["badge"]) == ("Survived?", badge("not proven"))
-    assert question["tests"] == [{"title": "Power loss", "badge": badge("passed"), "times": 2}]
+    (scenario,) = controls["2024/1774 Art. 25(2)(a)"]["results"]
     assert (scenario["text"], scenario["badge"]) == ("A guest dies", badge("rejected"))
     assert controls["Art. 12(2)"]["results"] == []
     assert controls["2024/1774 Art. 25(2)(a)"]["counts"] == [
-        {"badge": badge("not proven"), "times": 1},
         {"badge": badge("rejected"), "times": 1},
     ]
 
@@ -77,5 +65,4 @@ def test_the_page_shows_them() -> None:
     chosen = report_html(verdict, timelines, {**environment, "controls": "dora"})
     assert "Art. 12(3)" in Page(chosen).words()
     assert "ISO 22301" not in chosen
-    assert '<tr class="result"><td colspan="3">' in chosen
     assert "#controls" not in default

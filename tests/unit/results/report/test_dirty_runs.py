@@ -7,7 +7,9 @@ from pytest_pveha.results.report import results
 from pytest_pveha.results.report.findings import findings
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
+from pytest_pveha.terms.completeness import State
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed
+from tests.support.report_samples import with_record
 
 POWER = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
 
@@ -18,9 +20,8 @@ def test_only_a_fault_that_was_injected_can_have_failed(injects: bool, word: str
     entries = changed(changed(entries, "test.open", id=POWER), "run.open", selected=[{"id": POWER, "title": ""}])
     kept = [entry for entry in entries if injects or entry.test != TEST or entry.kind.startswith("test.")]
     verdict = judge(chained(Entry(entry.kind, entry.data, entry.test and POWER) for entry in kept)).to_json()
-    run = StoredRun.read(verdict)
+    run = StoredRun.read(verdict, with_record({"power-cut": State.MISSING}))
     assert verdict["verdict"] == "dirty"
     assert [(row.name, row.word) for row in summarise(run).results] == [("Power cut", word)]
     assert [results.word_of_test(test) for test in run.verdict.tests if test.id == POWER] == [word]
     assert [problem.badge.text for problem in findings(run) if POWER in problem.tests] == [word]
-    assert any(row["verdict"] == "dirty" for row in verdict["requirements"]) is injects

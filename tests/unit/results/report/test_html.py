@@ -247,12 +247,6 @@ def test_how_the_site_was_left_is_told() -> None:
         assert "was not compared at the end" in Page(report_html(told, timelines, environment)).words()
 
 
-def test_what_was_asked_and_what_was_never_proven_are_told() -> None:
-    """Each question with its answer and tests, and each gap of the map."""
+def test_the_page_says_how_the_tests_were_drawn() -> None:
     words = page(rejected=True).words()
-    assert "The cluster survives the sudden loss of a node" in words
-    assert "weren't part of this run, would show: Backups restore completely and in time." in words
-    assert "pve2 (rejected in this run)" in words
-    assert "pve1 32 days ago" in words
-    assert "20251101T080000Z-deadbeef" in words
     assert "--pveha-campaign 2 --pveha-seed 7, of which only step 1" in words

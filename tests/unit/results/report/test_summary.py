@@ -19,7 +19,6 @@ from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.findings import findings
 from pytest_pveha.results.report.gaps import gaps
 from pytest_pveha.results.report.key_figures import KeyFigure, figures, key_figures
-from pytest_pveha.results.report.statements import statements
 from pytest_pveha.results.report.stored_run import StoredComparison, StoredRun
 from pytest_pveha.results.report.summary import Summary, classics_passed, summarise
 from pytest_pveha.results.report.terminal import summary_lines
@@ -179,7 +178,6 @@ def test_a_missed_objective_is_proven_nowhere_even_if_it_is_only_a_warning() -> 
     said = {
         results.word_of_test(read_test(test)),
         dict(junit.properties(read_test(test), simulated=True))[junit.RESULT],
-        short.results[0].word,
     }
     assert (said, short.scope[0].value) == ({results.OPEN}, "1 not passed yet")
     assert of_test(read_test(test)).text == "not passed yet"
@@ -260,15 +258,6 @@ def test_a_refused_update_does_not_blame_the_inventory_for_its_own_level() -> No
     assert summary(verdict).notes
     verdict["tests"][-1]["id"] = "pytest_pveha/suites/upgrade/update_steps.py::test_update_of_one_node[pve1]"
     assert not summary(verdict).notes
-
-
-def test_statements_that_failed_come_first_and_untested_ones_are_left_out() -> None:
-    """A statement that the run didn't test is no mark against it."""
-    verdict = samples.run(rejected=True)[0]
-    verdict["requirements"].reverse()
-    assert [row.word for row in statements(read_verdict(verdict)) if row.tested] == ["failed"]
-    verdict["requirements"][0]["tests"] = [{"id": "x", "verdict": "not proven"}]
-    assert [row.word for row in statements(read_verdict(verdict)) if row.tested] == ["failed", "not proven yet"]
 
 
 def test_a_gate_that_refused_only_some_faults_is_the_cause() -> None:

@@ -113,20 +113,9 @@ def test_the_summary_of_a_rejected_run_shows_each_miss() -> None:
     assert "not met: recovery time of vm:105 more than 10 min, objective at most 4 min" in text
 
 
-def test_details_list_questions_and_coverage() -> None:
-    """Each question has its answer, untested ones share a line, and the coverage names its gaps."""
+def test_details_say_how_the_tests_were_drawn() -> None:
     verdict, _, _ = samples.run(rejected=True)
     lines = detail_lines(read_verdict(verdict))
-    at = lines.index("what this run proves (SIMULATED):")
-    assert lines[at + 1 : at + 3] == [
-        "  FAILED         The cluster survives the sudden loss of a node: 2 tests accepted, none worse",
-        "  Further tests, which weren't part of this run, would show: Backups restore completely and in time.",
-    ]
-    assert lines[at + 3 : at + 6] == [
-        "faults that this run and earlier ones have tried (SIMULATED):",
-        "  power-cut as crm-master: passed on pve1 32 days ago; never on pve2 (rejected in this run)",
-        "  not counted: 20251101T080000Z-deadbeef: changed since it was sealed",
-    ]
     assert any(line.startswith("drawn by --pveha-campaign 2 --pveha-seed 7; ") for line in lines)
 
 

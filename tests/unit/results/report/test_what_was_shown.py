@@ -12,24 +12,24 @@ import pytest
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.hooks.html_page import seconds_of
-from pytest_pveha.judge.caveats import Caveat
-from pytest_pveha.judge.stored_tests import JudgedTest
-from pytest_pveha.judge.stored_verdict import JudgedStatement, ListedResult
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.results.report import junit, markdown, results
 from pytest_pveha.results.report.badges import of_test
 from pytest_pveha.results.report.findings import findings
-from pytest_pveha.results.report.statements import further, statement, statements
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.terminal import summary_lines
 from pytest_pveha.results.report.values import read_test, read_verdict
 from pytest_pveha.results.report.verbose import detail_lines
+from pytest_pveha.terms.completeness import State
 from tests.corpus.journals import journal
-from tests.support.report_samples import report_html
+from tests.support.report_samples import report_html, with_record
 
 QUICK = "released/db7284c-aa6f5da1"
+AFTER_QUICK = with_record(
+    {"reboot": State.MISSING, "power-cut": State.MISSING, "network-loss": State.PROVEN, "failback": State.MISSING}
+)
 
 
 @cache
@@ -45,43 +45,30 @@ def slow_boot(tmp_path_factory: pytest.TempPathFactory) -> list[Line]:
     return read(path)
 
 
-def rejected(rows: list[dict[str, Any]]) -> list[str]:
-    return [row["id"] for row in rows if row["verdict"] == "rejected"]
-
-
 def slow_phases(verdict: dict[str, Any]) -> set[str]:
     return {one["fields"].get("slow_phase") for test in verdict["tests"] for one in test["findings"]} - {None}
 
 
-@pytest.mark.slow
-def test_a_quick_run_leads_with_the_classic_tests_and_counts_no_combinations() -> None:
-    verdict = stored(QUICK)
-    short = summarise(StoredRun.read(verdict))
+def test_a_quick_run_leads_with_the_records_classic_tests() -> None:
+    run = StoredRun.read(stored(QUICK), AFTER_QUICK)
+    short = summarise(run)
     assert short.left_out == "Not applicable to this cluster: Ceph OSD failure; Restore from backup."
-    first_screen = report_html(verdict, [], {}).partition("</header>")[0]
-    for text in (first_screen, markdown.page(short), "\n".join(summary_lines(StoredRun.read(verdict)))):
+    first_screen = report_html(stored(QUICK), [], AFTER_QUICK).partition("</header>")[0]
+    for text in (first_screen, markdown.page(short), "\n".join(summary_lines(run))):
         assert "Failover and failback" in text
-        assert f"of {verdict['coverage']['of']}" not in text
-        assert "Ceph is large enough" not in text
 
 
-def test_a_statement_claims_what_the_run_was_asked_to_show_and_no_more() -> None:
-    rows = statements(read_verdict(stored(QUICK)))
-    results_of = {row.text: row.word for row in rows if row.tested}
-    assert results_of["The cluster survives the sudden loss of a node"] == results.PROVEN
-    assert results_of["The cluster survives when a node is cut off from the others"] == results.PROVEN
-    assert "The cluster survives the loss of a network" not in results_of
-    assert results_of["Guests survive a clean reboot of their node"] == results.OPEN, "its guests didn't migrate"
-    assert "Each node's watchdog resets it" in further(rows)
+def test_a_run_alone_says_nothing_about_the_classic_tests() -> None:
+    short = summarise(StoredRun.read(stored(QUICK)))
+    assert (short.results, short.left_out) == ((), "")
+    assert "classic" not in short.sentence
 
 
-def test_a_statement_stays_open_if_a_test_that_was_asked_for_did_not_run() -> None:
-    verdict = read_verdict(stored(QUICK))
-    (row,) = (row for row in verdict.requirements if row.id == "hard-failure")
-    refused = JudgedTest("suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-2]", verdict="not proven")
-    row = replace(row, tests=[*row.tests, ListedResult(refused.id, refused.verdict)])
-    judged = statement(row, {test.id: test for test in (*verdict.tests, refused)})
-    assert (judged.word, judged.tested, judged.note) == (results.OPEN, True, "Passed: power loss of one node.")
+@pytest.mark.slow
+@pytest.mark.parametrize(("state", "word"), [(State.PROVEN, results.PROVEN), (State.MISSING, results.OPEN)])
+def test_the_record_decides_whether_a_restore_without_a_look_at_the_content_counts(state: State, word: str) -> None:
+    (row,) = summarise(StoredRun.read(stored("real/057dd527"), with_record({"restore": state}))).results
+    assert (row.name, row.word) == ("Restore from backup", word)
 
 
 def test_guests_that_did_not_move_have_one_result_in_every_place() -> None:
@@ -89,7 +76,7 @@ def test_guests_that_did_not_move_have_one_result_in_every_place() -> None:
     (test,) = (test for test in verdict["tests"] if "test_guests_move_before" in test["id"])
     (line,) = (line for line in detail_lines(read_verdict(verdict)) if test["title"] in line)
     in_junit = dict(junit.properties(read_test(test), simulated=True))
-    summary = summarise(StoredRun.read(verdict))
+    summary = summarise(StoredRun.read(verdict, AFTER_QUICK))
     said = {
         in_junit[junit.RESULT],
         summary.results[0].word,
@@ -102,20 +89,13 @@ def test_guests_that_did_not_move_have_one_result_in_every_place() -> None:
 
 def test_a_reboot_shows_how_long_its_guests_were_down() -> None:
     """The objective is about the time after the node's return, so the whole outage isn't drawn against it."""
-    reboot = summarise(StoredRun.read(stored(QUICK))).results[0]
+    reboot = summarise(StoredRun.read(stored(QUICK), AFTER_QUICK)).results[0]
     assert (reboot.measured, reboot.objective, reboot.claim) == ("down for 4 min 24 s", "", None)
     assert "after their node was back (objective: at most" in reboot.note
 
 
 def test_the_reports_row_of_a_reboot_has_that_time_too() -> None:
     assert "Guests were down for 4 min 24 s." in report_html(stored(QUICK), [], {}).partition('class="scenarios"')[2]
-
-
-def test_a_statement_is_not_proven_if_its_warning_says_that_guests_did_not_move() -> None:
-    (test,) = (test for test in stored(QUICK)["tests"] if "test_guests_move_before" in test["id"])
-    row = JudgedStatement.from_json({"question": "Guests move", "verdict": "warning", "tests": [test]})
-    assert statement(row, {test["id"]: read_test(test)}).word == results.OPEN
-    assert statement(row, {test["id"]: read_test(test | {"claims": []})}).word == results.PROVEN
 
 
 @pytest.mark.slow
@@ -126,32 +106,13 @@ def test_the_end_of_an_update_is_no_cause_beside_its_reason() -> None:
 
 
 @pytest.mark.slow
-def test_a_restore_without_a_look_at_the_content_is_not_proven_yet() -> None:
-    verdict = stored("real/057dd527")
-    (statement,) = (row for row in statements(read_verdict(verdict)) if row.text.startswith("Backups restore"))
-    (classic,) = (row for row in summarise(StoredRun.read(verdict)).results if row.name == "Restore from backup")
-    assert (statement.word, classic.word, classic.note) == (results.OPEN, results.OPEN, Caveat.NO_CONTENT.sentence)
-    assert Caveat.NO_CONTENT.sentence in statement.note
-
-
-@pytest.mark.slow
-def test_a_slow_boot_is_one_finding_and_rejects_one_statement(slow_boot: list[Line]) -> None:
+def test_a_slow_boot_is_one_finding(slow_boot: list[Line]) -> None:
     verdict = judge(slow_boot).to_json()
     (finding,) = (one for one in findings(StoredRun.read(verdict)) if one.severity == "high")
     assert (len(finding.tests), len(summarise(StoredRun.read(verdict)).causes)) == (4, 1)
     assert "guest's boot: vm:101 took 3 min" in finding.remedy
-    assert (verdict["verdict"], rejected(verdict["requirements"])) == ("rejected", ["hard-failure"])
+    assert verdict["verdict"] == "rejected"
     assert ". guest&#39;s boot</th>" in report_html(verdict, [], {})
-
-
-def test_a_late_guest_rejects_ceph_if_no_other_statement_tells_of_it(slow_boot: list[Line]) -> None:
-    alone = [line for line in slow_boot if "::" not in (line.test or "") or "test_ceph_survives" in (line.test or "")]
-    assert rejected(judge(alone).to_json()["requirements"]) == ["ceph"]
-
-
-@pytest.mark.slow
-def test_a_late_guest_hides_no_failure_of_ceph(slow_boot: list[Line]) -> None:
-    assert "ceph" in rejected(with_objective(slow_boot, "unserved", -1)["requirements"])
 
 
 def with_objective(lines: list[Line], measure: str, seconds: float) -> dict[str, Any]:

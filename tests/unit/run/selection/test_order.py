@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.hooks import session  # noqa: F401  (it defines the codes)
-from pytest_pveha.judge.coverage import Cell, Proof
+from pytest_pveha.judge.proofs import Cell, Proof
 from pytest_pveha.results.history import History, HistoryEntry, PastRun
 from pytest_pveha.run.planning.estimate import seconds_of
 from pytest_pveha.run.planning.pace import Pace

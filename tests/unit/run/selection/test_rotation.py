@@ -10,7 +10,7 @@ import pytest
 
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.inventory.workload import Guest
-from pytest_pveha.judge.coverage import Cell, Proof
+from pytest_pveha.judge.proofs import Cell, Proof
 from pytest_pveha.logbook.kinds import LastRestore
 from pytest_pveha.results.history import History
 from pytest_pveha.results.history.agenda import Agenda
