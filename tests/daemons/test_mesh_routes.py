@@ -11,7 +11,7 @@ from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.observe.ceph_facts.ceph_routes import CephRoutes, NodePair, read_routes
-from tests.support.fake_site import fake_node, printed
+from tests.support.fake_site import fake_node, fake_site, printed
 
 pytestmark = pytest.mark.daemons
 
@@ -59,7 +59,8 @@ class Mesh:
 
     def routes(self) -> CephRoutes:
         osds = {number: Osd(number, True, True, 1.0, self.address(number)) for number in self.spaces}
-        routes = read_routes(Nodes(map(self.node, self.spaces)), OsdMap(osds, {}, frozenset(), 0.85, 0.9, 0.95))
+        osd_map = OsdMap(osds, {}, frozenset(), 0.85, 0.9, 0.95)
+        routes = read_routes(Nodes(map(self.node, self.spaces)), osd_map, fake_site().clock)
         assert not routes.unread
         return routes
 
@@ -93,3 +94,13 @@ def test_a_whole_ring_can_spare_any_one_node(mesh: Mesh) -> None:
         mesh.route(source, target, through)
     assert mesh.cuts() == [[], [], [], []]
     assert mesh.routes().cut_by(["n2", "n4"]) == [NodePair("n1", "n3")]
+
+
+def test_a_gateway_address_that_no_node_has_is_told_by_its_mac_address(mesh: Mesh) -> None:
+    mesh.build(3, [(1, 2), (1, 3)])
+    for near, far in [(2, 3), (3, 2)]:
+        mac = f"02:00:00:00:00:0{near}"
+        mesh.ip(1, f"link set dev to{near} address {mac}")
+        mesh.ip(near, f"neigh replace fe80::99 lladdr {mac} dev to1")
+        mesh.ip(near, f"route replace {mesh.address(far)} via inet6 fe80::99 dev to1")
+    assert mesh.cuts() == [[("n2", "n3")], [], []]

@@ -12,6 +12,7 @@ from typing import Any
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.shell_reading import Reading, printed
 
 _NICS = frozenset({"", "dsa", "ipoib"})
 """Kinds of links that are hardware. The ports of an embedded switch and of InfiniBand have a kind too."""
@@ -25,6 +26,7 @@ _SDN_PEER = "pr_"
 _QINQ_ZONE = "z_"
 """How the other end begins, and the bridge of a QinQ zone. There an untagged VNet has that other end as its port."""
 _USUAL_BRIDGE = re.compile(r"vmbr\d+")
+_SHOW = ("ip", "-j", "-d", "addr", "show")
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +165,17 @@ class RingWiring:
                 return name
         return ""
 
+    def with_all_below(self, name: str) -> set[str]:
+        """Return the link, and all that it goes over."""
+        return {name, *self._all_below(name)}
+
+    def broadcast_lacks_a_port(self, name: str) -> bool:
+        """Return whether the link is or goes over a broadcast bond that has a port without a link."""
+        for bond, mode in self.bonds(name).items():
+            if mode == "broadcast" and any("LOWER_UP" not in self.links[port]["flags"] for port in self._below(bond)):
+                return True
+        return False
+
     def _settings(self, name: str) -> Mapping[str, Any]:
         settings = self.links[name]["linkinfo"].get("info_data")
         return settings if isinstance(settings, dict) else {}
@@ -189,7 +202,13 @@ class RingWiring:
 
 def wiring(node: Node, deadline: Deadline | None = None) -> RingWiring:
     """Return the node's links."""
-    return RingWiring(_links(node, deadline))
+    return RingWiring(_links(node.name, node.command(deadline, *_SHOW)))
+
+
+def wiring_reading() -> Reading[RingWiring]:
+    """Return ``wiring`` as a reading, to share a session with others."""
+    shown = printed(*_SHOW)
+    return Reading(shown.line, lambda node, result: RingWiring(_links(node, shown.read(node, result))))
 
 
 def only_card(node: Node, addresses: Iterable[str], deadline: Deadline | None = None) -> str:
@@ -231,9 +250,8 @@ def _of_route(node: Node, address: str, key: str, deadline: Deadline | None) -> 
         raise ProtocolError(f"node {node.name}: `ip -j route get {address}` printed {text.strip()[:80]!r}") from error
 
 
-def _links(node: Node, deadline: Deadline | None) -> dict[str, Mapping[str, Any]]:
+def _links(node: str, text: str) -> dict[str, Mapping[str, Any]]:
     """Return what the kernel says of each link, by name."""
-    text = node.command(deadline, "ip", "-j", "-d", "addr", "show")
     try:
         links = {str(link["ifname"]): link for link in json.loads(text) if link}
         # these results are unused: they raise now for a shape that RingWiring would fail on later
@@ -241,5 +259,5 @@ def _links(node: Node, deadline: Deadline | None) -> dict[str, Mapping[str, Any]
             [ip_address(row["local"]) for row in link.get("addr_info", ())]
             (link.get("linkinfo") or {}).get("info_kind")
     except (ValueError, TypeError, KeyError, AttributeError) as error:
-        raise ProtocolError(f"node {node.name}: `ip -j -d addr show` printed {text.strip()[:80]!r}") from error
+        raise ProtocolError(f"node {node}: `ip -j -d addr show` printed {text.strip()[:80]!r}") from error
     return links

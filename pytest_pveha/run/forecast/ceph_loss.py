@@ -62,7 +62,7 @@ def host_losses(state: ClusterState) -> dict[str, HostLoss]:
         lambda: ceph_map.read(Observer(site, lambda kind, data: None)),
         "Only SSH shows Ceph's CRUSH rules; the forecast assumes that each copy is on another host.",
     )
-    routes = read_routes(site.nodes.named(state.online), maps.osd_map) if maps else CephRoutes()
+    routes = read_routes(site.nodes.named(state.online), maps.osd_map, site.clock) if maps else CephRoutes()
     osd_hosts = {host for host, osds in daemons.osds.items() if osds}
     online_hosts = {host for host in osd_hosts if state.membership.online.get(host, True)}
     losses = {}

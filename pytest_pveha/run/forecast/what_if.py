@@ -372,7 +372,7 @@ def _ceph_host(state: ClusterState, host: str, loss: HostLoss) -> FailureRow:
         said.append(f"Ceph stops: only {loss.mons_left} of {loss.mons} monitors are left.")
     elif loss.cuts:
         first, second = loss.cuts[0]
-        said.append(f"Ceph blocks I/O if the whole node fails: {first} and {second} reach each other only through it.")
+        said.append(f"Ceph blocks I/O if the whole node fails: {first} and {second} have no working link.")
     elif loss.blocked:
         said.append(f"Ceph blocks I/O in {listed(sorted(loss.blocked))}: fewer than min_size copies are left.")
     elif not loss.osds:

@@ -80,7 +80,7 @@ class CephSurvey(FaultSurvey):
             osd_map = ask_any_node(self.observer, lambda node: shell.osd_map(node, deadline(ASK)), self.reach.nodes)
         except SiteError:
             return CephRoutes(unread=self.online)
-        return read_routes(Nodes(self.members()), osd_map)
+        return read_routes(Nodes(self.members()), osd_map, self.site.clock)
 
     def _ask_ceph(self, reach: Reach) -> CephState:
         """Return Ceph's state, and what ``ok-to-stop`` and its maps say about losing the OSDs of this reach."""
@@ -259,13 +259,13 @@ def mons(survey: CephSurvey, reach: Reach) -> Objections:
 ROUTES_UNKNOWN = objection(
     "ceph-routes-unknown",
     "we can't read the routes from {nodes} to Ceph's OSDs, so we can't tell which nodes forward its traffic",
-    "Check that `ceph osd dump` and `ip -j route get ADDRESS` work over SSH there",
+    "Check that `ceph osd dump` and `ip -j route get ADDRESS` work over SSH there, and `ovs-vsctl show` if it is used",
     ObjectionKind.UNKNOWN,
 )
 FORWARDS = objection(
     "ceph-link-missing",
-    "Ceph's traffic between {first} and {second} has no other way than through {nodes}",
-    "Repair the link between {first} and {second}; `ip route` on both shows the detour",
+    "{first} and {second} have no working link for Ceph's traffic, so Ceph can't spare {nodes}",
+    "Repair the link between {first} and {second}; `ip link` and `ip route` on both show what is missing",
 )
 
 
