@@ -1,7 +1,5 @@
 """Writes the commit into each wheel and source archive, so that a run can name the code that made it."""
 
-from __future__ import annotations
-
 import runpy
 import tempfile
 from pathlib import Path

@@ -4,8 +4,6 @@ It writes a JSON object to the file that ``PVEHA_COUNTED`` names. ``PVEHA_LATENC
 command by so many seconds of the site's time.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

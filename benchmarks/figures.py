@@ -3,8 +3,6 @@
 python benchmarks/figures.py [--seeds 20] [--guests 300] [--few-guests 30] [--months 12] [--only PART...]
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -3,8 +3,6 @@
 ``python -m benchmarks.large NODES GUESTS`` prints the cost of one run as JSON.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import resource

@@ -1,7 +1,5 @@
 """What a preset costs an ordinary site: its simulated time, and the moves of its guests."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 python benchmarks/tables.py [reports/proof]
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence

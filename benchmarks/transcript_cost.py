@@ -4,8 +4,6 @@ Two whole runs differ by more than the transcript costs, so comparing them would
 a part of this plugin's own work.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import threading

@@ -1,7 +1,5 @@
 """The table of what a year costs each of three lived-in sites."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from itertools import islice

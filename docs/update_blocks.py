@@ -3,8 +3,6 @@
 Each stands between ``<!-- generated: NAME -->`` and ``<!-- end -->``. NAME is a key of ``TABLES``, or a Python file.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 import re
@@ -22,6 +20,7 @@ from pytest_pveha.hooks import fixtures
 from pytest_pveha.inventory import FAULT_KINDS
 from pytest_pveha.logbook.kinds import KINDS
 from pytest_pveha.observe.logs.news import HEADLINES
+from pytest_pveha.terms.signatures import return_annotation, signature
 
 ROOT = Path(__file__).parents[1]
 PAGES = sorted([*(ROOT / "docs").rglob("*.md"), *(ROOT / "contributing").glob("*.md")])
@@ -102,7 +101,7 @@ def _call(name: str, thing: Any) -> str:
     if not inspect.isfunction(thing):
         return f"`{name}`"
     shown = []
-    for parameter in inspect.signature(thing).parameters.values():
+    for parameter in signature(thing).parameters.values():
         if parameter.name not in ("self", "deadline"):
             shown.append(parameter.replace(annotation=parameter.empty))
     return f"`{name}{inspect.Signature(shown)}`"
@@ -121,7 +120,7 @@ def _fields_returned(member: Any) -> str:
     """Return a sentence with the fields of the dataclass that the method returns; empty for other results."""
     if not inspect.isfunction(member):
         return ""
-    returns = [*typing.get_overloads(member), member][0].__annotations__["return"]
+    returns = return_annotation([*typing.get_overloads(member), member][0])
     for word in re.findall(r"\w+", returns):
         if dataclasses.is_dataclass(record := getattr(sys.modules[member.__module__], word, None)):
             return f" Fields: {', '.join(f'`{field.name}`' for field in dataclasses.fields(record))}."

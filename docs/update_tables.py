@@ -4,8 +4,6 @@ A key's meaning stands in the docstring below its field, in the package's ``inve
 Everything else on the pages is written by hand, also a link at the end of a meaning.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from itertools import groupby

@@ -1,7 +1,5 @@
 """Names the exact code that runs. ``hatch_build.py`` uses this file too, so it imports only the standard library."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import subprocess

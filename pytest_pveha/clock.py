@@ -4,8 +4,6 @@ Durations come from one host's monotonic clock: this machine's on a live site, t
 simulated one (reached over a Unix socket, see ``sim_client.clock``). No other module sleeps.
 """
 
-from __future__ import annotations
-
 import select
 import threading
 import time

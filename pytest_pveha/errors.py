@@ -17,8 +17,6 @@ An AssertionError means that the product failed. A PvehaError means that we coul
 says what happened, what it means, and what to do next.
 """
 
-from __future__ import annotations
-
 
 def printable(text: str) -> str:
     """Escape control characters and text-direction marks, and keep line ends.

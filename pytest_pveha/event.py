@@ -1,7 +1,5 @@
 """``@event`` makes a fixture of a function that breaks something. Several tests then judge the same fault."""
 
-from __future__ import annotations
-
 from annotationlib import Format, get_annotations
 from collections.abc import Callable
 from inspect import Parameter, Signature

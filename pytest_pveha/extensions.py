@@ -3,8 +3,6 @@
 A package lists its modules under the entry point group ``pytest_pveha``. Importing a module registers what it defines.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from importlib.metadata import entry_points

@@ -4,8 +4,6 @@ Python has these system calls only if it was compiled against recent kernel head
 go through the C library. They need Linux 5.3; their errors are those of ``os``.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 from pathlib import Path

@@ -16,8 +16,6 @@ These rules keep old answers from code that needs the present:
 * Code that notes when something was true takes that moment from the reply, or from ``as_of``.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager

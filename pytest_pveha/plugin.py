@@ -4,8 +4,6 @@ Every pytest run with this interpreter loads this module, so it imports almost n
 only if an inventory is given or the ini key ``pveha`` is set.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import os

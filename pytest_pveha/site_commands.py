@@ -1,7 +1,5 @@
 """The one way to run a command that the inventory names: on this machine, without a shell, for a limited time."""
 
-from __future__ import annotations
-
 import os
 import select
 import signal

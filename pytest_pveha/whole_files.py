@@ -3,8 +3,6 @@
 After a full disk or a crash, a file has its old content or all of the new one.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -1,7 +1,5 @@
 """Adds the next commands to a record, or to the end of a run. They depend on this machine, and decide nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -3,8 +3,6 @@
 Released job files type the same words as a person. So the job's run leaves a mark for the command that follows it.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from datetime import datetime, timedelta

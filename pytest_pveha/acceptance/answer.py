@@ -1,7 +1,5 @@
 """The owner's answer by all runs of a site, for the record and the page of all sites."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from math import ceil
 

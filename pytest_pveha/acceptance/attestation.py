@@ -1,7 +1,5 @@
 """A site's status as records and runs store it, with the sentences above the signatures."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_pveha.acceptance.boots import timed_in

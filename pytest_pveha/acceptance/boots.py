@@ -1,7 +1,5 @@
 """Whether the record has a guest's boot, so that a due run needn't restart the guest."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

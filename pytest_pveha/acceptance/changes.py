@@ -1,7 +1,5 @@
 """Compares a site's versions and its configuration at two moments."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """What the site asks less of than it did: relaxed objectives and lowered levels."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise

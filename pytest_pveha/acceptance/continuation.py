@@ -1,7 +1,5 @@
 """What a record says about the one that it continues."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import asdict

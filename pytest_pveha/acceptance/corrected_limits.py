@@ -1,7 +1,5 @@
 """Judges a run again if it missed a limit that the inventory has raised since. Its measurements stay what they were."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Puts the record into words, once for the terminal, the page and the PDF."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, fields, is_dataclass, replace

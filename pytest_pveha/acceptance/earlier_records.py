@@ -1,7 +1,5 @@
 """Reads the record that a new one continues."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import suppress

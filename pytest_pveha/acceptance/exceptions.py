@@ -4,8 +4,6 @@ Each record hands all of them on. That includes one whose requirement has anothe
 between an update and its renewal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final

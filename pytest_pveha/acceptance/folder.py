@@ -1,7 +1,5 @@
 """Writes the files of a record into a new folder beside the site's runs."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shutil

@@ -1,7 +1,5 @@
 """The real outages that a job or ``pveha incident`` has sealed."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Mapping, Sequence

@@ -3,8 +3,6 @@
 ``pveha acceptance`` computes the record from this file's content, and so does ``pveha verify``.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Mapping, Sequence

@@ -1,7 +1,5 @@
 """What is proven about a site. ``requirements.evaluate`` returns these values, and everything else only reads them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import date

@@ -1,7 +1,5 @@
 """Searches the nodes' journals for real outages, and seals them where the record finds them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path

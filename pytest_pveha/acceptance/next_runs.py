@@ -1,7 +1,5 @@
 """The commands that complete an acceptance, with as few runs as possible, and the consent for each."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

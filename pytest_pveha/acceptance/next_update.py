@@ -1,7 +1,5 @@
 """What an update must prove, so that the job has nothing to do before the next monthly one."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Final

@@ -1,7 +1,5 @@
 """Which node's turn it is, and which nodes a renewal must lose."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple
 

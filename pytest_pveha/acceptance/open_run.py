@@ -1,7 +1,5 @@
 """Find a site's destructive run that has no seal yet. Its result isn't known, so no older one may stand for it."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A site's row for ``pveha due``, ``status``, ``metrics`` and the page of all sites."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, date, datetime, time, timedelta

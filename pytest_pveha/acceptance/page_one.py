@@ -1,7 +1,5 @@
 """Page one of the record: the same answers as a run's, for all runs of the site."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Finds the trials of earlier runs that still count, so that the next run needn't repeat them."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from pytest_pveha.acceptance.proving_runs import BACKUP_TRIAL

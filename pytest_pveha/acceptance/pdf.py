@@ -1,7 +1,5 @@
 """acceptance.pdf. ReportLab draws it, because it needs no library of the system, unlike the report's WeasyPrint."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import math

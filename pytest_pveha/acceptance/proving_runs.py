@@ -1,7 +1,5 @@
 """Which run would close each gap. Advice and selection read this, and it takes no part in deciding what is proven."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, fields, replace
 from functools import cached_property

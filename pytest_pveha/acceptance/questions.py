@@ -1,7 +1,5 @@
 """The record's answers about fencing and the runbook. They inform the signer, and an acceptance doesn't need them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Lists a site's status and its history as the record. It decides nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 The codes are defined beside the checks that find them. A test holds these names to those definitions.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pytest_pveha.terms.finding import Finding

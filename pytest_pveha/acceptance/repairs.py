@@ -1,7 +1,5 @@
 """The list of repairs that ``check``, plans, the last screen and the record show. It decides nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import product

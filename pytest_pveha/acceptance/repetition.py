@@ -1,7 +1,5 @@
 """Decides whether a job's selection of tests would add to the site's status, and stops a job that tries in vain."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property

@@ -4,8 +4,6 @@
 requirements together, and gives the verdict. The numbers are those of contributing/record.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from datetime import date, timedelta

@@ -1,7 +1,5 @@
 """The content of acceptance.json. The names of the fields are its keys."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields, is_dataclass

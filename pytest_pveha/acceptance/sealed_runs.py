@@ -1,7 +1,5 @@
 """A sealed run and its results as values. ``sources.py`` reads them from their folders."""
 
-from __future__ import annotations
-
 import builtins
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """What the page with the signatures keeps of a record's summary: each thing once, and every limit of the promise."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Reads the runs that a record rests on, and finds those that are missing or can't be used."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace

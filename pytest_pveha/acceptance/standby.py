@@ -1,7 +1,5 @@
 """A standby's part of the record: its rows and its headline."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Reads what ``requirements.evaluate`` needs, and keeps the last look at the site for commands that don't connect."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import json

@@ -1,7 +1,5 @@
 """The test ids and settings of stored runs as typed values. ``sealed_runs.py`` has their results."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import field
 from functools import cache

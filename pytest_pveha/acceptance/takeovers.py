@@ -1,7 +1,5 @@
 """What one drill shows about one of the first site's guests. The results of the other guests don't count for it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Says in plain words which failures a record doesn't cover."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

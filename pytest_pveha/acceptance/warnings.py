@@ -1,7 +1,5 @@
 """The record's warnings: those of every result that counts, and of today's checks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 

@@ -10,8 +10,6 @@ contributing/record.md:
 * ``forecasts.py``: each guest's forecast
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Reads from a site's status whose turn it is. The selection of a run has no rules of its own about that."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pytest_pveha.acceptance.boots import has_boot

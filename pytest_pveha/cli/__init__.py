@@ -4,8 +4,6 @@ Each command has a module in ``commands``, and the larger ones do their work in 
 all others. Heavy imports stay inside the commands that need them, so that ``pveha --help`` is fast.
 """
 
-from __future__ import annotations
-
 import argparse
 import errno
 import os

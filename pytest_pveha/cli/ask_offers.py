@@ -1,7 +1,5 @@
 """Ask the owner about the permissions that a plan offers. The default answer is no."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The part of ``pveha check`` that connects: ask each endpoint once, read-only, then run the readiness checks."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Mapping
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Yields one line per finding. They only block tests that restore backups.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

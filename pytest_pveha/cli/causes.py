@@ -1,7 +1,5 @@
 """The part of ``pveha check`` that reports a cause once, and marks the answers that only follow from it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """``pveha init`` logs in to no node before the user has confirmed its SSH host key."""
 
-from __future__ import annotations
-
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.output import prose, say
 from pytest_pveha.cli.questions import confirm

@@ -1,7 +1,5 @@
 """The demo's inventory: ``pveha init`` describes a simulated cluster, and the result becomes a simulated site."""
 
-from __future__ import annotations
-
 import argparse
 import os
 from collections.abc import Callable, Iterator, Sequence

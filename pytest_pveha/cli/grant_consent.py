@@ -1,7 +1,5 @@
 """Write the consent that a plan proposes into the inventory, after a person has confirmed it."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``pveha init`` for a new inventory: ask the user how to reach the site, read it, and write its files."""
 
-from __future__ import annotations
-
 import argparse
 import getpass
 import os

@@ -1,7 +1,5 @@
 """The part of ``pveha init`` that tells which packages the nodes lack. It comes before the search for BMCs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 

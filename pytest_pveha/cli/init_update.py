@@ -1,7 +1,5 @@
 """``pveha init --update``: what has changed on a site since it was described."""
 
-from __future__ import annotations
-
 import argparse
 import dataclasses
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """The part of ``pveha check`` that names the programs which the test machine lacks."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Find tests that an inventory names although the suites don't have them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from difflib import get_close_matches

@@ -1,7 +1,5 @@
 """Write what commands put out. Printed lines have no control characters, which names in sites could contain."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """For every command that runs pytest: the start of its command line, and the run folders that it leaves."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Iterable, Sequence

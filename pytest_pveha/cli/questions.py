@@ -1,7 +1,5 @@
 """Ask the user on the terminal, or whoever writes to our standard input."""
 
-from __future__ import annotations
-
 import getpass
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """How the user names a cluster that has no inventory yet, for ``pveha init`` and ``pveha assess``."""
 
-from __future__ import annotations
-
 import argparse
 
 from pytest_pveha.errors import UsageError

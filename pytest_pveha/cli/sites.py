@@ -1,7 +1,5 @@
 """Loads the inventories for commands that take several sites, as files or as folders."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 ``staging/healing/supervisor.py`` starts it, and describes its socket.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

@@ -1,7 +1,5 @@
 """Restore a guest's newest backup under another number. The guest itself isn't touched."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress

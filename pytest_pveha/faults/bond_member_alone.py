@@ -1,7 +1,5 @@
 """Let one member of a bond carry alone for a few seconds. The cable trial does that; no test can."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Take the link from one card of a bond. The others must carry the traffic."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import ExitStack
 from dataclasses import dataclass

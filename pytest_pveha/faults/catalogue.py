@@ -1,7 +1,5 @@
 """All faults and their verbs. Importing this module imports each file of this folder, which registers its own."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from importlib import import_module
 from pkgutil import iter_modules

@@ -1,7 +1,5 @@
 """Break Ceph: kill or stop an OSD, cut one of its networks, set ``noout``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from functools import partial

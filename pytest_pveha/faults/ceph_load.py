@@ -1,7 +1,5 @@
 """A bounded load on a scratch RBD image, which shows how fast Ceph writes before and during a rebuild."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Give restored copies a network of their own on one node."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass

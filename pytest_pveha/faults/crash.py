@@ -4,8 +4,6 @@ The node's own watchdog should reset it, which also heals the fault. If the node
 it; see ``resets``.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ, SECOND, Deadline

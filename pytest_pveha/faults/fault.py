@@ -1,7 +1,5 @@
 """The base class of all faults, the description of what a fault takes away, and a fault's plan in the journal."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from annotationlib import Format, get_annotations
 from collections.abc import Collection, Hashable, Iterable

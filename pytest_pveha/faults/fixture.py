@@ -1,7 +1,5 @@
 """The type of the fixture ``faults``. Its stub names all verbs, for type checkers and editors."""
 
-from __future__ import annotations
-
 from pytest_pveha.faults.verbs import Faults
 
 __all__ = ["Faults"]

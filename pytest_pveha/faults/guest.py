@@ -1,7 +1,5 @@
 """Faults of one guest: its process killed, its place changed, its network gone."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Ask HA to change a service's state, and record that, so that nobody else's change is confused with ours."""
 
-from __future__ import annotations
-
 from pytest_pveha.clock import READ
 from pytest_pveha.logbook.kinds import Note
 from pytest_pveha.observe.observer import Observer

@@ -1,7 +1,5 @@
 """Cuts that outlast a node's reset: from everything if it has no power control, or only from the quorum device."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass

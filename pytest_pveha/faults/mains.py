@@ -1,7 +1,5 @@
 """Cut a node's mains at its PDU. Unlike a power cut at the BMC, this also takes the BMC."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Put a node into maintenance, as before work on it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from pytest_pveha.errors import SiteError

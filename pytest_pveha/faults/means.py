@@ -3,8 +3,6 @@
 Plans, consents and runs all use the kinds that this returns, so a consent always names the fault that is injected.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 

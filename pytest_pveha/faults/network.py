@@ -1,7 +1,5 @@
 """Cut nodes, a corosync link or the quorum device off by packet filter rules on the nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Lines in the nodes' journals that faults cause, and that are therefore no harm."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 

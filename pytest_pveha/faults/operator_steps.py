@@ -4,8 +4,6 @@ This user's state directory (``record.operator_questions``) and the nodes keep e
 knows on any machine whether an operator may still act on it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pytest_pveha.errors import CantTell, NotMet

@@ -1,7 +1,5 @@
 """Cut a node's power from another node, to prove that fencing by that path works."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Cut a node's power at its BMC."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import AbstractContextManager

@@ -1,7 +1,5 @@
 """Send power commands to BMCs that may be busy: from this machine, and from the dead-men on other nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from pytest_pveha.errors import SiteError, Unreachable

@@ -4,8 +4,6 @@ A BMC may report a change more than a minute late (metal3-io/ironic-image, issue
 confirms a loss. The node's own answers time the loss, and only they prove the return.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress

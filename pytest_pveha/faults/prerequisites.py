@@ -1,7 +1,5 @@
 """What a fault needs of a site, however healthy that is. ``pveha check`` and plans ask it beforehand."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final, Literal

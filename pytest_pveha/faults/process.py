@@ -1,7 +1,5 @@
 """Stop or restart a daemon in good order."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from pytest_pveha.errors import SiteError

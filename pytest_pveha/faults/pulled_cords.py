@@ -1,7 +1,5 @@
 """Ask an operator to pull a node's power cords, and to plug them in again."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from pytest_pveha.errors import HarmSeen, WrongMachine

@@ -1,7 +1,5 @@
 """Record what the run puts right because the cluster didn't. The verdict lists it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 

@@ -6,8 +6,6 @@ does it.
 Each reset leaves a file on the other nodes, so that nobody resets the node again while it boots.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from pytest_pveha.clock import SECOND, Instant

@@ -1,7 +1,5 @@
 """Whether our API token may restore a backup. PVE would refuse only after the restore has begun."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from pytest_pveha.clock import READ

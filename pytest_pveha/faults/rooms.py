@@ -1,7 +1,5 @@
 """Faults of more than one node: a room without power, a power feed, a room cut off, a switch."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress

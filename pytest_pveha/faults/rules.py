@@ -11,8 +11,6 @@ their send fail with EPERM. If knet probes the MTU just then, it gives up all li
 to use them again after the cut (kronosnet 1.31: transport_udp.c, threads_pmtud.c). That can reset a whole cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address

@@ -5,8 +5,6 @@ NIC can take, so packets queue in the switch. Nothing new listens on a node, onl
 and TCP shares the link with the guests' storage traffic.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterator, Mapping

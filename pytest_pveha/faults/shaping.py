@@ -7,8 +7,6 @@ tree, and the interface may be a NIC, bond, VLAN or bridge. A reboot removes eve
 Sources: tc-flower(8), tc-mirred(8), tc-netem(8).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from hashlib import sha256

@@ -4,8 +4,6 @@ The commands are fields of the fault, so the journal and the nodes have them bef
 therefore imports none of the site's files, which may have been edited or deleted by then.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import asdict, dataclass
 from typing import Any, ClassVar

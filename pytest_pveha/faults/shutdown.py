@@ -4,8 +4,6 @@ The API tells the node, which acts two seconds later (POST /nodes/{node}/status,
 ``migrate`` the node stays up until it is empty, without a limit (pve-ha-manager 5.2, LRM.pm).
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace

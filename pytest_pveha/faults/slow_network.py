@@ -1,7 +1,5 @@
 """Delay, jitter and loss for corosync's packets: on one link, to and from one node, or between rooms."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Cut all nodes, or one, off from a shared storage."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Take single paths to a SAN away, or make its controller or an NFS server fail over. Guests must go on."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass

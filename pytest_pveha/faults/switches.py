@@ -3,8 +3,6 @@
 Unlike filters on the nodes, this also stops traffic between guests, and whatever the inventory doesn't know.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from ipaddress import ip_address, ip_network

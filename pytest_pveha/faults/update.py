@@ -1,7 +1,5 @@
 """The user's own command updates a node. It gets a fault's safeguards, because it may reboot or break the node."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace

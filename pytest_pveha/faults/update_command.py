@@ -1,7 +1,5 @@
 """The user's command that updates a node. Nothing ends it, not even our own death: dpkg must not be interrupted."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -1,7 +1,5 @@
 """A node's baseboard management controller (BMC), which switches the machine's power."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from pytest_pveha.clock import Deadline

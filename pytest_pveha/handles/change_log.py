@@ -4,8 +4,6 @@ Each change is appended before it is sent, so the list of a killed run is comple
 repeats replaces those lines. It comes from memory, so it also closes the gaps that a full disk has left.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """From an inventory to the handles of its site, without contacting anything."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

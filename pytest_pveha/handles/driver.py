@@ -3,8 +3,6 @@
 To add one, subclass ``BmcDriver`` or ``PduDriver``: contributing/plugins.md.
 """
 
-from __future__ import annotations
-
 import re
 from abc import abstractmethod
 from collections.abc import Callable

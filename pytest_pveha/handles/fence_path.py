@@ -5,8 +5,6 @@ with the command, even if we die. ``ipmitool -f`` and ``curl --config`` read /de
 1.8.19 against ipmi_sim of OpenIPMI 2.0.33, curl 8).
 """
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

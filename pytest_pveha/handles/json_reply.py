@@ -4,8 +4,6 @@ A site under stress, a proxy or a newer version may send anything. A value of th
 names the request and the place, and never counts as an answer.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The site's layout: rooms, power feeds and switches. Only the inventory knows them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

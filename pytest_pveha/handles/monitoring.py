@@ -1,7 +1,5 @@
 """The site's monitoring: where its alerts arrive, and what it calls the parts of the site."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A Proxmox node: its state over SSH, and its chassis over its BMC."""
 
-from __future__ import annotations
-
 import json
 import math
 import re

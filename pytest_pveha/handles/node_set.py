@@ -1,7 +1,5 @@
 """Several nodes, which can be asked at the same time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 
 from pytest_pveha.errors import SiteError, Unnamed

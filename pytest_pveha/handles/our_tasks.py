@@ -1,7 +1,5 @@
 """Follows the tasks that our requests have begun, in the replies that the run reads anyway. It sends nothing."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import suppress

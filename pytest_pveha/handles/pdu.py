@@ -1,7 +1,5 @@
 """The outlets of a node, whatever switches them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Literal, Protocol

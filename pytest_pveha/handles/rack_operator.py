@@ -1,7 +1,5 @@
 """The operator who unplugs a node, and the command (without a shell) that pages them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from types import MappingProxyType

@@ -1,7 +1,5 @@
 """Build command lines for a node's shell from quoted words. No other module joins shell text."""
 
-from __future__ import annotations
-
 import math
 
 from pytest_pveha.clock import Deadline, seconds_left

@@ -3,8 +3,6 @@
 Several can run in one SSH session.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Keep secrets out of the values that a user's test shows."""
 
-from __future__ import annotations
-
 import os
 import re
 

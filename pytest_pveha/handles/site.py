@@ -1,7 +1,5 @@
 """The whole site: all handles, built once from an inventory."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 

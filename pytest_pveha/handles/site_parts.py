@@ -1,7 +1,5 @@
 """Find out whether a cluster has Ceph or a SAN, so that their safeguards don't depend on the inventory."""
 
-from __future__ import annotations
-
 from functools import cached_property
 
 from pytest_pveha.errors import ProtocolError

@@ -1,7 +1,5 @@
 """Runs one of our Python programs in the background on a node, and fetches its reports."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 

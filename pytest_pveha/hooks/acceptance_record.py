@@ -1,7 +1,5 @@
 """The record in a session of the preset ``acceptance``: the gaps that its plan announces, and its PDF at the end."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Register our fixtures and hooks in a pytest session, once its inventory is known to be usable."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from contextlib import ExitStack

@@ -3,8 +3,6 @@
 In a destructive test, an assert that passes before the first fault shows nothing about that fault, and is no claim.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

@@ -1,7 +1,5 @@
 """Survive the loss of standard output during a run: a closed terminal, or a pipe whose reader has ended."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -1,7 +1,5 @@
 """What the terminal says at the end of a run: what is proven, how the site was left, and what to type next."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

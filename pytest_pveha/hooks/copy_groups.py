@@ -1,7 +1,5 @@
 """Lets the restore tests of one node's guests share one event, in which their copies boot together."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pytest_pveha.event import play

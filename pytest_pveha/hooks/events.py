@@ -3,8 +3,6 @@
 pytest would show a fixture in a test file only to the tests of that file.
 """
 
-from __future__ import annotations
-
 from importlib.util import module_from_spec, spec_from_file_location
 
 import pytest

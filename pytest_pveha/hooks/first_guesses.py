@@ -1,7 +1,5 @@
 """Let a test name guests, nodes and OSDs as it likes, and point it from a method that we lack to the right one."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable
 from traceback import walk_tb
 from types import ModuleType

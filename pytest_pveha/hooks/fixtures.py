@@ -1,7 +1,5 @@
 """The fixtures for tests of the suites."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Let pytest load its modules before its turn. ``pveha demo`` starts it early, so that another CPU does that work."""
 
-from __future__ import annotations
-
 import os
 import signal
 

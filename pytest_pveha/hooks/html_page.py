@@ -1,7 +1,5 @@
 """pytest.html has the run's summary, a link to the report, and each test's result, measurement and time on the site."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from html import escape

@@ -4,8 +4,6 @@ None of them acts at once: that could cut a request in two, and healing needs th
 wait, and the run heals what is broken before it ends.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """The guests' outages in the present test, for the terminal. The judge measures those that are over."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Literal

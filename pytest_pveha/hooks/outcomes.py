@@ -1,7 +1,5 @@
 """One suite test: on record as begun, run, healed and judged. The judge's verdict is its outcome for pytest."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Fit a session's tests to its test guests, and to how it treats production."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import replace
 from functools import partial

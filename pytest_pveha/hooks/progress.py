@@ -5,8 +5,6 @@ each change of its faults or of production, and its result. Readiness tests that
 every step.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

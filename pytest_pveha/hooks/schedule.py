@@ -1,7 +1,5 @@
 """Put the selected tests in their order, and have them pinned to the nodes that production leaves."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """Translate between pytest's collection and the choice of tests, which ``run/selection/rules.py`` makes."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Generator, Iterator, Sequence, Set
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """What a session tells its user about the tests before the first one: mistakes, and why tests are left out."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Sequence, Set

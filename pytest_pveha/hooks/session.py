@@ -1,7 +1,5 @@
 """One pytest session as a run: planned or opened before the first test, judged, reported and sealed after the last."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import os

@@ -1,7 +1,5 @@
 """Reads the site and its record once, so that the session can choose its tests."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import cached_property

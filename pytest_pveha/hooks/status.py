@@ -3,8 +3,6 @@
 All of it comes from the run's journal and from the probes that a test has anyway. Nothing here asks the cluster.
 """
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Ask a person on the terminal from which the run was started, and read the answer, past pytest's capturing."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

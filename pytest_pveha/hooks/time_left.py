@@ -1,7 +1,5 @@
 """The time that a run has left: the plan's estimate, corrected by the run's own pace. All times are site seconds."""
 
-from __future__ import annotations
-
 from typing import Final
 
 _TRUST: Final = 1200.0

@@ -1,7 +1,5 @@
 """The option ``--pveha-transcript``, and the advice to use it after an unexpected error."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from pathlib import Path
 

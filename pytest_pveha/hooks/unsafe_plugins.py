@@ -1,7 +1,5 @@
 """Other plugins' options that would run tests again, at the same time or in random order, and so break a site again."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

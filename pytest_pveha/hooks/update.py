@@ -1,7 +1,5 @@
 """A session of ``pveha update``: prove each node after its tests, bring production back, and stop at a failure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """Shows what is judged outside of pytest's tests in its summary, in JUnit and in pytest-html."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

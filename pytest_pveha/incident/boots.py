@@ -1,7 +1,5 @@
 """What is kept of the journals: each node's boots, with the lines that matter. Moments are epoch seconds."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence

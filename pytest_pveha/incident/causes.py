@@ -1,7 +1,5 @@
 """Why a boot ended, if a UPS, the kernel or the next boot says so."""
 
-from __future__ import annotations
-
 from math import inf
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Bring the journals to one clock. All members log a new corosync membership at the same moment, with the same id."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
 from statistics import median_low

@@ -1,7 +1,5 @@
 """Find the guests that died or couldn't be started while their node kept running."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import chain
 from math import inf

@@ -1,7 +1,5 @@
 """Read exported journals line by line, however they were compressed, encoded or pasted."""
 
-from __future__ import annotations
-
 import bz2
 import codecs
 import gzip

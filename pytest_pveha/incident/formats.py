@@ -1,7 +1,5 @@
 """Parse journalctl's output: JSON in any layout, and the ``short`` forms with a date, which syslog has too."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

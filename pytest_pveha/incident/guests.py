@@ -1,7 +1,5 @@
 """When and where the guests of an outage were started again."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field

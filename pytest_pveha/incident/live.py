@@ -1,7 +1,5 @@
 """Read the journals from the nodes, which filter them. An inventory adds objectives, the forecast and the BMCs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from itertools import chain

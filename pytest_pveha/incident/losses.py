@@ -1,7 +1,5 @@
 """Find each time that the cluster lost a node, and its kind. Only lines decide the kind; likelihood never does."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import zip_longest

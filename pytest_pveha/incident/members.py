@@ -1,7 +1,5 @@
 """Who was a member of the cluster and had quorum, and when, as the journals show it."""
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections import defaultdict

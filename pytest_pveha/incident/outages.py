@@ -1,7 +1,5 @@
 """Join the losses that began together into outages, each with its chain of events and what ran before."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from math import inf

@@ -1,7 +1,5 @@
 """Outages as one HTML file that needs no other."""
 
-from __future__ import annotations
-
 from math import inf, isfinite
 from typing import NamedTuple
 

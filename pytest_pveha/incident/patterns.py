@@ -5,8 +5,6 @@ API2/Nodes.pm), qemu-server 9 (QemuServer.pm), pve-container 6.1 (LXC.pm), pve-c
 (reference.c), systemd 252, and journals of Proxmox VE 9.2 with corosync 3.1 and systemd 257.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Outages as JSON, and as a sealed folder beside the site's runs."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 from itertools import chain

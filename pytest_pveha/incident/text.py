@@ -1,7 +1,5 @@
 """Outages in words, for the terminal and the page. Times are in this machine's time zone."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from math import ceil, floor, inf

@@ -1,7 +1,5 @@
 """Collect the bad lines that belong to no outage. An excerpt often has nothing else."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The block about the site's monitoring: where its alerts arrive."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from pydantic import Field

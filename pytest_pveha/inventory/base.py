@@ -1,7 +1,5 @@
 """The base class of all blocks of the inventory."""
 
-from __future__ import annotations
-
 from pydantic import BaseModel, ConfigDict
 from pydantic.fields import FieldInfo
 

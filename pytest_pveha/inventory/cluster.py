@@ -1,7 +1,5 @@
 """The blocks about the cluster as a whole: site, cluster, quorum device."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Literal
 

@@ -1,7 +1,5 @@
 """Check whether the site now allows a fault on a target. Pure: time and live facts come from the caller."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """Corrected lines of an inventory: what editors, word processors and typing do to YAML, and how to write it instead."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace

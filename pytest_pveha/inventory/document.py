@@ -4,8 +4,6 @@ We walk the node graph of ruamel.yaml ourselves instead of constructing objects.
 duplicate keys are reported at once, aliases can't expand without limit, and no tag creates an object.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import stat

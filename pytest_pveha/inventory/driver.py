@@ -4,8 +4,6 @@ A driver's model subclasses ``Bmc`` or ``Pdu`` and registers itself by the name 
 models of this package are in ``pytest_pveha/handles/drivers/``; a site's own come from installed packages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from importlib import import_module
 from ipaddress import ip_address

@@ -4,8 +4,6 @@ A command, a URL or a driver's option may contain a password, so the facts only 
 inventory's own form, because a key that is set may mean something else than its default.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Translate pydantic's errors: what is wrong, what is expected, and a suggestion for misspelt names."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping
 from difflib import get_close_matches

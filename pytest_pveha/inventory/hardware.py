@@ -1,7 +1,5 @@
 """The blocks about machines and wires: nodes with their ways to power, and networks."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from pydantic import BeforeValidator, Field, SerializeAsAny, WithJsonSchema

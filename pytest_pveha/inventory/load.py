@@ -1,7 +1,5 @@
 """Load an inventory file as a Site, or raise one error that lists everything wrong with it."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

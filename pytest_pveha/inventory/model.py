@@ -1,7 +1,5 @@
 """The whole inventory as a frozen model."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """The site's objectives as a journal and a record store them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """The block ``test_guests``: guests that a run creates for its tests, and removes at its end."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Final, Self
 

@@ -1,7 +1,5 @@
 """The blocks about responsibility: organisation, consent, evidence."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from typing import Annotated, Any, Final, Literal
 

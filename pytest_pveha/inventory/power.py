@@ -1,7 +1,5 @@
 """What switches a node's power, and which of that a test uses."""
 
-from __future__ import annotations
-
 from typing import Literal, NamedTuple, Protocol
 
 from pytest_pveha.inventory.model import Inventory

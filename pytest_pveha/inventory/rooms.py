@@ -1,7 +1,5 @@
 """The site's rooms, and which of them is the tiebreaker's."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from pytest_pveha.inventory import InventoryFile

@@ -1,7 +1,5 @@
 """Rules between the blocks of an inventory. Each yields its findings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from ipaddress import ip_address, ip_interface
 from typing import Final

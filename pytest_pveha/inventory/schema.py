@@ -1,7 +1,5 @@
 """The inventory's JSON Schema, for editors and other tools."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Iterator, Mapping
 from typing import Annotated, Any, Final, get_args, get_origin

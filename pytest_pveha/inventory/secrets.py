@@ -4,8 +4,6 @@ Inventories are mailed, printed and kept with the evidence, so they only name th
 ``cmd:``). The source is read only when the value is used, and no message, log line or report shows the value.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import stat

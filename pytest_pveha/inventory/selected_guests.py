@@ -1,7 +1,5 @@
 """Apply an inventory's rules to the guests that were found, so that all other code sees only lists of ids."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The block `simulator`, and the description of the site it asks for."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal

@@ -1,7 +1,5 @@
 """How the simulator plays the backup server of a site whose inventory has a block `backup`."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from pydantic import Field

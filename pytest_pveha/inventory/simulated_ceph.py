@@ -1,7 +1,5 @@
 """The Ceph of a simulated site."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Literal
 
 from pydantic import Field

@@ -1,7 +1,5 @@
 """How the HA manager of a simulated site is set: rules, groups, and what each guest adds to it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Any, Literal
 

@@ -1,7 +1,5 @@
 """The storages of a simulated site, and which guests are replicated."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from ipaddress import ip_address
 from typing import Annotated, Any, Literal

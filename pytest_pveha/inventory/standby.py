@@ -1,7 +1,5 @@
 """The block ``standby``: the guests of another site that this cluster takes over from their backups."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Final
 

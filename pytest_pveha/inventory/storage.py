@@ -1,7 +1,5 @@
 """The blocks about data: Ceph, shared storages, backup, replication. If a block is present, its tests are in scope."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Literal
 

@@ -1,7 +1,5 @@
 """The simple values of an inventory: durations, sizes, names, addresses, moments. Each error says what is expected."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

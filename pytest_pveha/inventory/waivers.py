@@ -1,7 +1,5 @@
 """Which of the inventory's waivers hold on a day, and which test each one names."""
 
-from __future__ import annotations
-
 from datetime import date
 
 from pytest_pveha.inventory.load import InventoryFile

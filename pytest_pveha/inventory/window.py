@@ -1,7 +1,5 @@
 """The recurring window of a standing consent."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, date, datetime, time, timedelta
 from typing import Annotated, Final, Literal, get_args

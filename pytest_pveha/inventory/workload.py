@@ -1,7 +1,5 @@
 """The blocks about guests and their objectives: guests, services, objectives, waivers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Literal
 

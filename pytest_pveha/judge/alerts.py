@@ -4,8 +4,6 @@ Method: contributing/judging.md, "Which alerts count". The results belong to the
 tests: a missing alert makes no later fault unsafe, and takes nothing from what a test has proven.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final

@@ -4,8 +4,6 @@ A probe can't see why it got no answer, so the journal calls such a question bad
 Method: contributing/judging.md, "When we can't ask".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain

@@ -1,7 +1,5 @@
 """What an accepted test didn't prove, though its name suggests it. Such a result is never drawn green."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from enum import StrEnum
 from typing import Final

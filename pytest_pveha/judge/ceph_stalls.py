@@ -3,8 +3,6 @@
 Method: contributing/judging.md, "Stalls on Ceph".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Final

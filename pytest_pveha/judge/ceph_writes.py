@@ -1,7 +1,5 @@
 """A test of Ceph shows that guests go on writing only if a canary wrote to Ceph: its own status doesn't tell."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 from typing import Final

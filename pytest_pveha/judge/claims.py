@@ -1,7 +1,5 @@
 """Compares claims with what was measured. Each measure depends on the test's facts alone."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from typing import Any, Final
 

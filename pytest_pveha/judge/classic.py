@@ -4,8 +4,6 @@ The table names tests by their path below ``suites/``. They have no mark for thi
 copies of released suites, and in released verdicts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -3,8 +3,6 @@
 Method: contributing/judging.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 
 from pytest_pveha.judge import recovery_times, trials

@@ -1,7 +1,5 @@
 """What counts in the journal of a crashed run that a heal has closed. Method: contributing/planning.md."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Final

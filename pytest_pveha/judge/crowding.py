@@ -4,8 +4,6 @@ At worst, all boots share one resource in equal parts. A boot's *load* is the se
 Another boot delays it by the smaller of their two loads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from itertools import pairwise
 

@@ -3,8 +3,6 @@
 Method: contributing/judging.md, "Deaths".
 """
 
-from __future__ import annotations
-
 import sys
 from itertools import groupby, zip_longest
 from typing import NamedTuple

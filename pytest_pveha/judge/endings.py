@@ -1,7 +1,5 @@
 """What the way in which a test ended says about it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final

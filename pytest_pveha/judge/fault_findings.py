@@ -1,7 +1,5 @@
 """Whether each fault took effect, lasted as long as the test needed it, and was healed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Judge the checks around a run's tests: the gate before its first fault, and the site at its end."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final

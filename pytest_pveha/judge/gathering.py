@@ -1,7 +1,5 @@
 """Sort the journal's lines into the records of ``judge.records``. Invalid lines are reported; nothing is guessed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final

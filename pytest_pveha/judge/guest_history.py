@@ -3,8 +3,6 @@
 ``test.told(NAME)`` returns the observed changes of a value, each between ``low`` and ``high`` (mono ns).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -3,8 +3,6 @@
 Method: contributing/judging.md, "Guests' networks".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

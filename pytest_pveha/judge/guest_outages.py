@@ -6,8 +6,6 @@ A *stay* is the time for which one process of a guest ran on a node. A *spell* i
 have bounds for their begin and their end (mono ns).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

@@ -5,8 +5,6 @@ Method: contributing/judging.md, "Downtime of each guest".
 A *stay* is the time for which one process of a guest ran on a node, with bounds for its begin and end (mono ns).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final

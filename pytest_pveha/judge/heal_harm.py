@@ -4,8 +4,6 @@ A heal has no probes, and reads no process tables. So this follows HA's states, 
 undid, and its watch on each guest that it moved.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise, takewhile

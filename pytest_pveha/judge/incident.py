@@ -1,7 +1,5 @@
 """The fault that a test is about: when it was injected, when it took effect and when it was undone."""
 
-from __future__ import annotations
-
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.records import FaultRecord, TestFacts
 

@@ -1,7 +1,5 @@
 """Spells: times in which a value lasted, with bounds for their begin and end. A span is two moments (mono ns)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import product

@@ -1,7 +1,5 @@
 """Keeps a test from passing if the test machine lost its network, because any outage could hide in that time."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pytest_pveha.judge import scene

@@ -3,8 +3,6 @@
 Method: docs/explanation/method.md, "Values and objectives".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Literal

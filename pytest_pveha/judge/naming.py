@@ -1,7 +1,5 @@
 """What people call a test or a step, in reports and in the reasons of a record."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

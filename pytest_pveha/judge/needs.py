@@ -3,8 +3,6 @@
 Method: contributing/judging.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Lines before rules 5 have no findings. This is the only module that reads sentences, and they no longer change.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from typing import Final

@@ -3,8 +3,6 @@
 Today's lines have it themselves, so that the judge knows no fault by name. Nothing is ever added here.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Judges one test: every part of its record gives findings, and the worst that counts is the verdict."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from typing import Final

@@ -6,8 +6,6 @@ A *streak* (``Samples``, often ``run``) is a series of equal answers of one prob
 first and last question were sent, and ``first_end`` and ``last_end`` when these were answered (mono ns).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain, pairwise, zip_longest

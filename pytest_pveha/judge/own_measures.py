@@ -1,7 +1,5 @@
 """Measures of a site's own: where a claim's measure comes from, and whether it is installed here."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pytest_pveha.extensions import usable

@@ -1,7 +1,5 @@
 """Silences that may be a guest's own doing, such as a long update. They leave a test open, but don't fail it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from pytest_pveha.judge import guest_history as history

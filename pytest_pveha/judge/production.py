@@ -1,7 +1,5 @@
 """What a run with test guests says about production."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Final
 

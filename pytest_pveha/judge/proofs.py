@@ -1,7 +1,5 @@
 """Which fault an accepted test has shown on which node or guest, and in which role."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 

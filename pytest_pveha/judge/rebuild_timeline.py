@@ -1,7 +1,5 @@
 """The data of the report's section on Ceph's rebuild: the load's writes over time, and in each phase."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The findings that the run wrote into its lines: of checks, audits and expectations, and of tests that it left out."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Final

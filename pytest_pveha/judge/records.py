@@ -3,8 +3,6 @@
 A *streak* (``Samples``) is a series of equal answers of one probe.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final

@@ -6,8 +6,6 @@ A *stay* is the time for which one process of a guest ran, with bounds for its b
 guest that was restored from its backup.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Definitions of measures, and the table in which each measure registers itself."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import wraps

@@ -1,7 +1,5 @@
 """How soon the node with the lowest id was a member again after a restart. Before its fence, that delays HA."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Final

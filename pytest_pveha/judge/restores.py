@@ -1,7 +1,5 @@
 """Each guest's last proven restore, and how long whole tiers took, on sites that ask for complete restores."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """What a test's journal says about the site before its faults, and about whom they reached."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from pytest_pveha.errors import Inconclusive

@@ -1,7 +1,5 @@
 """The JSON Schema of verdict.json, for programs that read it without this package. It follows from ``Verdict``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from copy import deepcopy
 from types import NoneType, UnionType

@@ -1,7 +1,5 @@
 """Finds out whether a run saw a guest's hardware, networks and storages work on the nodes that would recover it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final
 

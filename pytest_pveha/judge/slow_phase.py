@@ -1,7 +1,5 @@
 """Names the phase that made a guest miss its objective, in the finding's remedy and in its field ``slow_phase``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Marks results that a reader might take for an application's recovery, although something else was measured."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from dataclasses import replace

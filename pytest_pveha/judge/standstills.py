@@ -1,7 +1,5 @@
 """A test during which our clock stood still has no result: its times are too short, and its looks out of order."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Tells the stops that a colleague, a backup product or a guest itself asked for from those that a run caused."""
 
-from __future__ import annotations
-
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge.intervals import Span, touches
 from pytest_pveha.judge.records import RunFacts, TestFacts

@@ -1,7 +1,5 @@
 """The part of verdict.json that says whether production would come back. ``stored_verdict.py`` has the rest."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import field
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """The tests in verdict.json, with their claims, phases and forecasts. ``stored_verdict.py`` has the rest."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Annotated, Final, Literal, get_args

@@ -4,8 +4,6 @@ The names of the fields are the keys. A key that a released version lacked must 
 gets its default, and no default is a pass. ``stored_tests.py`` and ``stored_come_back.py`` have two of the parts.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import field

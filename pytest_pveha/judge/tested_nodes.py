@@ -1,7 +1,5 @@
 """Which nodes a run has tested. A failover shows nothing about the watchdog or the boot of any other node."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 Method: contributing/judging.md, "Time".
 """
 
-from __future__ import annotations
-
 from pytest_pveha.judge.records import SECOND, RunFacts
 from pytest_pveha.judge.stored_verdict import TimeSpent
 

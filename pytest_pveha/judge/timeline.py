@@ -1,7 +1,5 @@
 """The data of the report's charts: each test's probes and expectations, in seconds since its fault."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import zip_longest

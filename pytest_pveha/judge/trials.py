@@ -1,7 +1,5 @@
 """What the results of trials say about a site."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import Final

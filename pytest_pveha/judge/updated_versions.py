@@ -1,7 +1,5 @@
 """Whether an update has had time for all its nodes, and has left them with the same versions."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pytest_pveha.judge.endings import out_of_scope

@@ -4,8 +4,6 @@ The rules are in docs/reference/verdicts.md, "Of a test". What a journal lacks m
 better: nothing is accepted that was not seen.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Whether a node, a mon or the API was itself asked during a fault: what nobody asked about can't be told."""
 
-from __future__ import annotations
-
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measured import seconds_up

@@ -6,8 +6,6 @@ Method: contributing/judging.md, "Updates".
 stored ``begin`` and ``end`` are widened by ``SLACK``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta

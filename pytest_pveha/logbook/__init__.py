@@ -3,8 +3,6 @@
 It imports no other layer.
 """
 
-from __future__ import annotations
-
 from pytest_pveha.logbook.journal import Journal, Line, read
 from pytest_pveha.logbook.open_runs import OpenFault, OpenRuns, open_faults, open_runs
 

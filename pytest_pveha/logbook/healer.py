@@ -1,7 +1,5 @@
 """What the supervisor of a run that died is healing, read from its log in the run folder."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

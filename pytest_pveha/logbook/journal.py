@@ -9,8 +9,6 @@ SHA-256 of this line as it would be without ``sum``: it guards the last line, wh
 Fields and kinds: contributing/journal.md.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import json

@@ -7,8 +7,6 @@ A new field of a released kind must be ``Later`` or ``Omitted``: journals of tha
 judged. A field's default is what a reader gets from a damaged line, so it must never be the better news.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field
 from typing import Any, ClassVar, Final, NamedTuple, Self

@@ -1,7 +1,5 @@
 """How long answers took: the journal keeps a count for each step of length, not every single length."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -4,8 +4,6 @@ That file continues the chain of the run's journal, so both together are one jou
 into its own journal, until one of them closes it.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

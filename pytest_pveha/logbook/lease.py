@@ -1,7 +1,5 @@
 """Lock a site, so that only one process on this machine uses it at a time."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

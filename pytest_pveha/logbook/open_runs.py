@@ -1,7 +1,5 @@
 """Faults that are not known to be healed, in one journal and in all runs against a site."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json

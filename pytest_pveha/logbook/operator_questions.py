@@ -4,8 +4,6 @@
 not at all, and only its owner may read it. The run, its healers and ``pveha answer`` all use these files.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Directories and files that only their owner may read, since a run's files describe a site's inside."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -1,7 +1,5 @@
 """The version of the rules by which a run was judged; the journal's first line names it."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Final

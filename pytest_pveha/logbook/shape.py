@@ -4,8 +4,6 @@ A model is a plain dataclass, so making one checks nothing: a run that has broke
 checks every field against its annotation with pydantic, and converts nothing: 5 stays 5, and "5" is no number.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import MISSING, Field, dataclass, field, fields
 from functools import cache

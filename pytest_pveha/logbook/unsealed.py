@@ -1,7 +1,5 @@
 """The register of runs that still lack their seal. It keeps what ``pveha heal`` needs to seal one after a crash."""
 
-from __future__ import annotations
-
 import fcntl
 import glob
 import json

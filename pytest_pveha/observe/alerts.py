@@ -4,8 +4,6 @@ Monitoring shared with other systems says much that doesn't belong into the evid
 alert's name, and which parts of the site and which topics it names.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What a question about the site can be answered with."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Literal

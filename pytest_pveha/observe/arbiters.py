@@ -3,8 +3,6 @@
 If they choose different sides, guests run without their data until the other side has reset itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from pytest_pveha.handles.ceph import shell

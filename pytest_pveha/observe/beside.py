@@ -1,7 +1,5 @@
 """Ask slow devices at the same time, and watch the site meanwhile: a fault may be in force."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from functools import partial

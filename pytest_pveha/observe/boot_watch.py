@@ -1,7 +1,5 @@
 """Follows a boot until the guest offers what it offered before. That is later than its agent responds."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection
 from contextlib import suppress

@@ -3,8 +3,6 @@
 After its cluster network was cut, Ceph 16.2.15 stayed at HEALTH_OK for 26 s while no write succeeded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pytest_pveha.handles.ceph import shell

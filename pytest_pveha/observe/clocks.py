@@ -1,7 +1,5 @@
 """Tell a wrong clock from a silent HA daemon. HA's timestamps look old in both cases."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from pytest_pveha.clock import SECOND

@@ -1,7 +1,5 @@
 """Compares what a guest shows after a boot with what it offered before. Nothing here asks the site."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Conditions of the site: how to ask one, and the only way to wait for one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import wraps

@@ -1,7 +1,5 @@
 """A guest that is restored from a backup beside the original: conditions of the restore, and how it is kept apart."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """The incident that conditions are about: since when journals count, and when the fault was injected."""
 
-from __future__ import annotations
-
 from pytest_pveha.clock import SECOND, Clock
 
 Moments = tuple[float, int]

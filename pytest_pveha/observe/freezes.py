@@ -5,8 +5,6 @@ snapshot, a clone or a replication, and may trim them after a migration or a dis
 Replication.pm; qemu-server 9.2.6, QemuMigrate.pm, QemuServer/BlockJob.pm and VZDump/QemuServer.pm).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Whether guests answer, by the probes of the test that is under way."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from pytest_pveha.handles.guests.guest import Guest

@@ -1,7 +1,5 @@
 """Conditions about one guest: where it runs, and whether HA has started it again or left it alone."""
 
-from __future__ import annotations
-
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node

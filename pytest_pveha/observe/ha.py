@@ -1,7 +1,5 @@
 """Conditions about the HA manager: a node fenced, guests started elsewhere, a node back."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace

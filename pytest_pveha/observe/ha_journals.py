@@ -1,7 +1,5 @@
 """Search the systemd journals of HA's daemons: the CRM's for fences, and the LRM's for failed starts and moves."""
 
-from __future__ import annotations
-
 import re
 
 from pytest_pveha.clock import READ, SECOND

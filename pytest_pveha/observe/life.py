@@ -1,7 +1,5 @@
 """Conditions about a node's death and return: it is silent, it was reset, its guests run again."""
 
-from __future__ import annotations
-
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import Manager

@@ -1,7 +1,5 @@
 """The time limits of conditions that depend on the site. Method: contributing/judging.md, "Time limits"."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pytest_pveha.handles.node import Node

@@ -1,7 +1,5 @@
 """Conditions about a node that is shut down, or kept empty."""
 
-from __future__ import annotations
-
 from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node

@@ -1,7 +1,5 @@
 """Look at the site, remember what was last seen, and write each change into the journal with its bounds."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What a running guest offers. After a boot, it is back when it offers that again."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Ask the operator for what no machine can do, and wait for the answer."""
 
-from __future__ import annotations
-
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, StopAsked
 from pytest_pveha.handles.rack_operator import RackOperator

@@ -1,7 +1,5 @@
 """Conditions about where guests run: HA's rules allow it, and the nodes have the memory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from pytest_pveha.handles.cluster.ha_config import Rules

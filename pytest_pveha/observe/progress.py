@@ -3,8 +3,6 @@
 Work that only repeats itself has a finite number of marks, so a wait for it ends.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """The questions that a run or a healer puts to the operator, and the answers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol

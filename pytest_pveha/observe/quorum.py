@@ -1,7 +1,5 @@
 """Conditions about quorum, asked of each node itself, and about what a node does without it."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from pytest_pveha.clock import SECOND

@@ -1,7 +1,5 @@
 """Conditions about replicated guests: which replica they started from, and that their jobs have turned round."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass

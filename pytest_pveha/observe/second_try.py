@@ -1,7 +1,5 @@
 """A question on which a decision depends is asked twice, so that one lost call doesn't decide."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Waits for several things at once, in one thread. Each is a generator that yields the conditions that it waits for."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Generator, Iterable
 from contextlib import suppress

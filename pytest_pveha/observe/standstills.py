@@ -4,8 +4,6 @@ Our kernel counts a suspend, but knows nothing of a pause. So the nodes are the 
 time server can step those. Method: contributing/judging.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple

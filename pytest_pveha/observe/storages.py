@@ -1,7 +1,5 @@
 """Conditions about storages on a server: a node calls them inactive, or active again, and guests get no errors."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Conditions of planned work: a node is empty or has restarted, HA works, guests are home, versions are equal."""
 
-from __future__ import annotations
-
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import Manager

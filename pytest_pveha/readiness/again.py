@@ -1,7 +1,5 @@
 """Readiness checks that must pass again after each destructive test, and when the run ends."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

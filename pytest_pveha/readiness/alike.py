@@ -3,8 +3,6 @@
 They only warn: a site may be tested half-way through an update, and with any watchdog.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from pytest_pveha.handles.guests.guest import Nodes

@@ -3,8 +3,6 @@
 A *protected* guest is one that the inventory wants backed up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from ipaddress import ip_address

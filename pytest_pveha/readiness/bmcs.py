@@ -1,7 +1,5 @@
 """The check that the nodes' BMCs respond. One that hangs after a boot can neither fence its node nor switch it on."""
 
-from __future__ import annotations
-
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import AuthRefused, SiteError
 from pytest_pveha.handles.bmc import PowerOnly

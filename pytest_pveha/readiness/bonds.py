@@ -5,8 +5,6 @@ by LACP, after three periods (IEEE 802.1AX, 6.4.4): until then the bond goes on 
 No check here is a blocker: a site that lacks something of it may still be tested for all else.
 """
 
-from __future__ import annotations
-
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.network import bonds

@@ -4,8 +4,6 @@ Most are asked before the first fault: an old change takes effect at the first r
 node. Their findings concern only the faults that take that node down.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from pytest_pveha.clock import READ, Deadline

@@ -4,8 +4,6 @@ A copy lacks the other machines, so its units and ports may differ from the orig
 warns. ``copy.of`` is the original guest, which is only read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, replace
 from typing import Final

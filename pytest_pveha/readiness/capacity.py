@@ -3,8 +3,6 @@
 It doesn't block: the interlock asks the same model before each fault.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 

@@ -5,8 +5,6 @@ promises, or warn of losses that would hurt more than necessary. The interlock c
 whether Ceph would survive it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import replace

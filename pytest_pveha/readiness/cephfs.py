@@ -1,7 +1,5 @@
 """The check that CephFS outlasts the host of its metadata server."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pytest_pveha.handles.ceph.api import Mds

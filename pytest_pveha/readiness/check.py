@@ -1,7 +1,5 @@
 """Readiness checks: their definition, registration, and findings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import wraps

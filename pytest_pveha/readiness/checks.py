@@ -1,7 +1,5 @@
 """All readiness checks. Each file of this folder registers its own; those that block can refuse faults."""
 
-from __future__ import annotations
-
 from importlib import import_module
 from pkgutil import iter_modules
 

@@ -4,8 +4,6 @@ A node without a working LRM, corosync link or disk can't take over from another
 and refuse every fault.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from ipaddress import ip_address

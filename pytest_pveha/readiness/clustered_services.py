@@ -1,7 +1,5 @@
 """Checks of the inventory's ``services``, which several guests provide at one address."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from pytest_pveha.handles.guests.guest import ClusteredService

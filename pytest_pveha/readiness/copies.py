@@ -3,8 +3,6 @@
 ``copy.of`` is the original guest, and ``copy.original`` is its node and process as they were before the restore.
 """
 
-from __future__ import annotations
-
 from pytest_pveha.clock import SECOND, Clock
 from pytest_pveha.errors import AuthRefused
 from pytest_pveha.handles.backup.isolation import disks_left_out

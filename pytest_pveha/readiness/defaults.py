@@ -1,7 +1,5 @@
 """Advice on defaults of Proxmox VE that weaken HA. These checks only warn."""
 
-from __future__ import annotations
-
 from math import inf
 
 from pytest_pveha.handles.nodes import watchdog

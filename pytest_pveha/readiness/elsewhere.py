@@ -4,8 +4,6 @@ A finding refuses the faults that take its guest down: a guest that can't start 
 ``error``, which a test couldn't heal.
 """
 
-from __future__ import annotations
-
 from pytest_pveha.handles.guests import guest_process
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.observe.answer import Answer, unless, yes

@@ -1,7 +1,5 @@
 """Checks that an HA guest would start on another node as it runs now: huge pages, MTU, and pending changes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from functools import cache, cached_property
 

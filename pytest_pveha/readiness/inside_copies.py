@@ -1,7 +1,5 @@
 """Checks of the application in a restored copy. The site's command runs in the copy alone, never in ``copy.of``."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from pytest_pveha.errors import CantTell, NotMet

@@ -5,8 +5,6 @@ don't block: a site that fails one may still be tested for everything else. Sour
 Ceph, stretch mode; qemu-server, QemuServer.pm (cores of a VM and of its node).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
 

@@ -3,8 +3,6 @@
 No fault is needed to know that, and tests that would try it don't apply.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -4,8 +4,6 @@ It only warns, but the gate refuses every fault: HA may recover a guest on any n
 from there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from pytest_pveha.errors import ProtocolError, SiteError

@@ -5,8 +5,6 @@ Source: PVE Administration Guide 9, "Cluster Network", "Corosync Over Bonds" and
 In a node's ``wiring``, a *card* is a physical NIC, and a *link* is any interface. A *ring* is a corosync link.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain

@@ -1,7 +1,5 @@
 """Checks of organisational duties: separate switches for fencing, a runbook, and regular repetition of the tests."""
 
-from __future__ import annotations
-
 import codecs
 import hashlib
 from collections.abc import Mapping, Sequence

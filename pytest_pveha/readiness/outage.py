@@ -3,8 +3,6 @@
 No destructive test can show this: none switches the whole site off, and healing switches on every node that is off.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from pytest_pveha.handles.guests.guest import Nodes

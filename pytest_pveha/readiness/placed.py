@@ -1,7 +1,5 @@
 """Questions about every node on which HA may start a guest."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 
 from pytest_pveha.handles.cluster.cluster import GuestRow, Rules

@@ -1,7 +1,5 @@
 """The check that something can switch each node's power."""
 
-from __future__ import annotations
-
 from pytest_pveha.inventory.power import means_of
 from pytest_pveha.observe.answer import Answer, wrong, yes
 from pytest_pveha.observe.observer import Observer

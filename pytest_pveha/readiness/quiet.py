@@ -1,7 +1,5 @@
 """The check that watchdogs were quiet between runs: a network that is full at night fences nodes at night."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """Check for a half upgraded cluster, VMIDs that next-id may refuse, and releases that we don't know."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from pytest_pveha.handles.cluster import next_id

@@ -1,7 +1,5 @@
 """Ask every probe of some guests or services once."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import chain
 

@@ -4,8 +4,6 @@ Such a server is lost with its node, and after an outage of all nodes each waits
 its own check in ``backups``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import chain

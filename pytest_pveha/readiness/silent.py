@@ -1,7 +1,5 @@
 """Ask silent nodes only once: if every check waited for them, the gate would take minutes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 

@@ -1,7 +1,5 @@
 """Checks of a standby for one tier: its backups arrive, and its guests could all run here at once."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from itertools import chain, pairwise
 

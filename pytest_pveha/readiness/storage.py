@@ -5,8 +5,6 @@ ends in state ``error`` when that node fails, which HA doesn't repair. A failove
 writes. A test couldn't heal either. The other checks find problems that faults don't make worse.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Only what is seen to be broken fails a site. A single path, short queueing or on
 Shared LVM on DRBD is none of their business. A storage whose paths can't be read warns and never passes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import wraps

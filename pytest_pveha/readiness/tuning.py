@@ -1,7 +1,5 @@
 """Settings that were changed from their defaults, and that slow a failover or hide its cause. They only warn."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from pytest_pveha.handles.ceph import shell

@@ -5,8 +5,6 @@ it is about to fail may not survive the next reset, and a node whose cluster dat
 Other known patterns are warnings. Unknown errors are only listed.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from bisect import bisect_left, bisect_right

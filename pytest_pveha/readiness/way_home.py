@@ -3,8 +3,6 @@
 It only warns, because such a guest fails over. The gate refuses to crash a guest that we couldn't bring home.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from pytest_pveha.errors import SiteError

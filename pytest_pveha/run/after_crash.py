@@ -1,7 +1,5 @@
 """Close, judge and seal the runs that a crash has cut off, once their site is healed. Each step can be repeated."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -5,8 +5,6 @@ Only a test with ``in_a_row`` is held to its price. For a site's other tests, th
 A test that the plan has read as a migration is always held to that, because a helper may hide another fault.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from typing import NoReturn

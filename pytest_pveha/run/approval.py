@@ -4,8 +4,6 @@ A signature has no date. An approval expires with its plan, which contains the c
 consent's window.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import dataclass, field

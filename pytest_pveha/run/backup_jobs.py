@@ -1,7 +1,5 @@
 """Keep the cluster's backups and our faults apart: a fault begins only if no backup runs or begins meanwhile."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import NamedTuple, NoReturn

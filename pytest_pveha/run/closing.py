@@ -1,7 +1,5 @@
 """Describe how a run leaves its site."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple

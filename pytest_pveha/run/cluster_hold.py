@@ -1,7 +1,5 @@
 """The run's hold on the cluster, which other controllers see."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

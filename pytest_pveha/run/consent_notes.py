@@ -1,7 +1,5 @@
 """Remember which guests a proposed consent names, because a number may be reused before any run has seen them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Find the guests for which the consent's ids and names were given, by earlier runs, proposals and the nodes' tasks."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

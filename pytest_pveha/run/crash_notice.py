@@ -1,7 +1,5 @@
 """What a command says first after a crash, or beside a run. It reads only this machine's registers."""
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

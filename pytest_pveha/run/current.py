@@ -1,7 +1,5 @@
 """The run that is open in this pytest session: the hooks open it, and the fixtures use it."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.errors import UsageError

@@ -4,8 +4,6 @@ While a run is open, each method in ``CHANGING`` asks first. Calls by this packa
 own consent and undo. This prevents accidents; it doesn't confine a test, which can run any shell command.
 """
 
-from __future__ import annotations
-
 import inspect
 import sys
 from collections.abc import Callable, Iterator, Mapping
@@ -31,6 +29,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.run.permission import Permission
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.staging.healing.direct_undos import DirectUndo, as_it_is, undo_all
+from pytest_pveha.terms.signatures import signature
 
 Arguments = Mapping[str, Any]
 
@@ -138,7 +137,7 @@ class DirectChanges:
         @wraps(method)
         def asking(handle: object, *values: Any, **named: Any) -> Any:
             if _is_called_by_a_test(inspect.currentframe()):
-                arguments = inspect.signature(method).bind(handle, *values, **named).arguments
+                arguments = signature(method).bind(handle, *values, **named).arguments
                 self._admit(name, change, self._target(handle, arguments), arguments)
             return method(handle, *values, **named)
 

@@ -1,7 +1,5 @@
 """Takes over the restarts of earlier runs whose outcome no sealed run has."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace

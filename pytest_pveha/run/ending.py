@@ -1,7 +1,5 @@
 """How a test or an event ended, as the journal has it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """Whether and how each node can be emptied now, for plans and runs alike."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace

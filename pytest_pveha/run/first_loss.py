@@ -1,7 +1,5 @@
 """After a site's first loss of a node, ask a person whether the run goes on."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence, Set
 
 from pytest_pveha.errors import PreflightRefused, StopAsked

@@ -1,7 +1,5 @@
 """The run folder of a pytest session: our evidence, and the reports of pytest-html and JUnit."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

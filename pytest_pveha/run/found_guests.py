@@ -1,7 +1,5 @@
 """Ask the cluster for its guests, if the inventory selects them by rules."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Set
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """What the gate's findings refuse: every fault, or those that take one guest or node down."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 

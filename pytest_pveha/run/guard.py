@@ -1,7 +1,5 @@
 """What stands between a test and its faults: the consent, the interlock, the notice to people, and the forecast."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Who heals if this run dies: the register of open runs, the nodes' own memory, and a supervisor."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Sized
 from typing import Any

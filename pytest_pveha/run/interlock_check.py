@@ -1,7 +1,5 @@
 """The readiness check that asks everything that the interlock will ask before the loss of a node."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

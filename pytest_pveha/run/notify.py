@@ -1,7 +1,5 @@
 """Tell the site's own command how a run has ended."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

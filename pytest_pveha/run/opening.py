@@ -1,7 +1,5 @@
 """Build the lines with which a run's journal begins."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from datetime import UTC

@@ -1,7 +1,5 @@
 """What the present test may break: by its own marker, and by the consent of the site's owner."""
 
-from __future__ import annotations
-
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UnsafeTarget
 from pytest_pveha.faults.fault import Fault, Reach

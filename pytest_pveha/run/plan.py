@@ -3,8 +3,6 @@
 A plan is stored as JSON with canonical bytes, so that it can be hashed and signed.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Reads the site as it is now: its readiness checks, nodes, versions, settings, HA guests, and runs made elsewhere."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Reach a site outside of a run, only to read it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Every destructive run asks them and those of SAN paths once, after the blocking 
 So do ``pveha check`` and ``pveha plan``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from pytest_pveha.clock import LiveClock

@@ -1,7 +1,5 @@
 """The files of the run folder: verdict, reports, environment and plan, and the seal over all of them."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """A run on one site: open it, run its tests one by one, and close it."""
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence

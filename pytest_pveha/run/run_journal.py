@@ -1,7 +1,5 @@
 """The run's folder, and the journal in it."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 from collections import defaultdict

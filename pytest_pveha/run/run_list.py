@@ -4,8 +4,6 @@ The list lies beside the lease, and a run writes it while it holds that. Each ma
 for when the cluster can't be reached, and because a simulated cluster ends with its run.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterable

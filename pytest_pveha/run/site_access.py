@@ -1,7 +1,5 @@
 """A run's access to its site: the lease on this controller, the connections, and the simulator if there is one."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 

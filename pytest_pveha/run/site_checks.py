@@ -3,8 +3,6 @@
 Asking for a check that doesn't apply to the site skips the test as not applicable, with the reason.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.clock import SECOND

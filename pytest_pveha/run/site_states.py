@@ -1,7 +1,5 @@
 """The states with which a run compares its site: as the run found it, and as each test must leave it."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from dataclasses import replace

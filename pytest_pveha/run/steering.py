@@ -1,7 +1,5 @@
 """The moments at which ``pveha update`` takes part in a run, and what the run takes over from a stopped update."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from pytest_pveha.observe.state.at_the_end import WhatDiffers

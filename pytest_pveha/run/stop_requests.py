@@ -1,7 +1,5 @@
 """Whether the run is to end early: an operator asked for it, or the consent's window is about to close."""
 
-from __future__ import annotations
-
 from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.safety.dead_man import STOP, STORE

@@ -1,7 +1,5 @@
 """The tests that passed before a crash, and still don't count, because a check that follows them never happened."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

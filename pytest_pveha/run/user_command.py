@@ -1,7 +1,5 @@
 """The user's own command, around which a run watches. We never signal it, and never end before it."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Sequence

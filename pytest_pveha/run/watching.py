@@ -1,7 +1,5 @@
 """A run that watches the site's own update: around a command, for a time, or until Ctrl-C."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress

@@ -1,7 +1,5 @@
 """How long the answers of guests take, and whether enough were timed. Times that vary need more than steady ones."""
 
-from __future__ import annotations
-
 import threading
 from collections import Counter, defaultdict
 from collections.abc import Collection

@@ -1,7 +1,5 @@
 """What held before the first fault of a run, and must hold again after each destructive test."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The audits that need what the run remembers from before its first fault, or what the test watched."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Ceph in a suite test: a node's OSDs, and what its maps foretell of a loss."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from pytest_pveha.clock import SECOND

@@ -1,7 +1,5 @@
 """Claims: what a test wants its measures to show. The judge reads them from the journal when the test is over."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from math import isfinite

@@ -1,7 +1,5 @@
 """The marker ``destructive``: what a test says that it breaks. Plans and consents know nothing else about it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any

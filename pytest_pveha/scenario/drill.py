@@ -4,8 +4,6 @@ The copies that fit on one node run together in a closed network. The others fol
 adds the turns up in the runbook's order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Try the paths from the nodes to each other's BMCs, and remember which claims about them the site can't prove."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.faults.safety.session import FaultSession

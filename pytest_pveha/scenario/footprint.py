@@ -3,8 +3,6 @@
 Order, targets, price, consent and cancelling read this one value. ``run/selection/hazards.py`` does the cancelling.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import IntEnum

@@ -1,7 +1,5 @@
 """Where each guest belongs after a failed node is back: by HA's own rules, not by the inventory."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Method: contributing/judging.md, "Guests' networks".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

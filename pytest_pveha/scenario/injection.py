@@ -1,7 +1,5 @@
 """Take a test's request for a fault through consent, plan, interlock and watchers to ``faults.safety.session``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass

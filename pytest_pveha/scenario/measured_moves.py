@@ -1,7 +1,5 @@
 """Measure the migrations that empty a node, and those back. They show that each guest works on another node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 

@@ -1,7 +1,5 @@
 """Find the guests, nodes and OSDs that a test names by their ids, numbers or names."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterator
 from typing import Any, Final

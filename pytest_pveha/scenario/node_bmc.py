@@ -1,7 +1,5 @@
 """The fixture ``bmc``: a node's BMC, whatever its driver."""
 
-from __future__ import annotations
-
 from typing import Any, Literal, overload
 
 import pytest

@@ -1,7 +1,5 @@
 """The site's objectives, as a suite test names them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from pytest_pveha.inventory import InventoryFile

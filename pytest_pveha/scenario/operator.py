@@ -1,7 +1,5 @@
 """The fixture ``operator``: ask for what no machine can do."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

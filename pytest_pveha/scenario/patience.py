@@ -1,7 +1,5 @@
 """How long a test waits for a condition, and when it gives up early so that guests that are down can be healed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """An event is a fault and the site's recovery. It happens once on each target, and several tests judge its record."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

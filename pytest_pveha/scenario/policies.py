@@ -4,8 +4,6 @@ The policy is read from the live site. A test says when it expects each conditio
 Times were measured on PVE 9.1.9.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from pytest_pveha.errors import SiteError

@@ -1,7 +1,5 @@
 """The steps of a power loss that depend on the site. ``suites/nodes/test_power_loss.py`` puts them in order."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.clock import SECOND

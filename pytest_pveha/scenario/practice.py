@@ -3,8 +3,6 @@
 The steps are those of the drafted runbook. The site's own would move production's guests, so they are never asked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -4,8 +4,6 @@ Asking a guest takes seconds, in which nothing would watch an active fault. So w
 reaches it, and after the site is healed. Its probes time its recovery.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

@@ -1,7 +1,5 @@
 """What restore tests need besides a guest: a whole tier in its start order, and the run's budget of time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Whether the nodes are the same after a test: they have their memory and CPUs, and their LRMs work."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Choose the nodes for a test's roles. Pure, so that a plan and a run choose the same."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Skip a test whose fault the live site isn't built for."""
 
-from __future__ import annotations
-
 from typing import NoReturn
 
 import pytest

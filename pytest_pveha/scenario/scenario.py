@@ -1,7 +1,5 @@
 """The fixture ``run``, with which a test watches guests, expects conditions and claims results."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import replace

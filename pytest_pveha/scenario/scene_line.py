@@ -1,7 +1,5 @@
 """Describe the site before a test's first fault. The rules that every test must meet start from this journal line."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pytest_pveha.errors import SiteError

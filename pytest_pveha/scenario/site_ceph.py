@@ -3,8 +3,6 @@
 Ask before a fault. Where nothing could be proven, the answer skips the test and says why.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import pytest

@@ -3,8 +3,6 @@
 Ask before a fault. Where nothing could be proven, the answer skips the test and says why.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """The fixture ``ring``: the times of corosync's membership, and how long a cut may last that must reset no node."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.cluster.corosync import Ring

@@ -1,7 +1,5 @@
 """Whether guests that moved or started anew are as fast as before the first fault."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pytest_pveha.errors import SiteError

@@ -1,7 +1,5 @@
 """A tier of the first site's guests with its checks, and what an operator does before a standby's restores."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The steps by which a standby takes over. The drill takes them, the runbook prints them, and the plan prices them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -3,8 +3,6 @@
 Each need asks the live site what the test would ask first, and skips as the test would.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Final, Literal

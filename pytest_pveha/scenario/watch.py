@@ -1,7 +1,5 @@
 """Start, pace and stop a test's observations: probes of guests and nodes, canaries, and witnesses that poll nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace

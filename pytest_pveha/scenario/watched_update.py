@@ -3,8 +3,6 @@
 It has no session, register or dead-men, so there is nothing that this run or a later one could undo.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Final

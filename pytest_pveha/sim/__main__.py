@@ -4,8 +4,6 @@ It ends on ``stop``, or after two minutes without participants if no killed run 
 ``ready`` once everything listens. Runs, ``pveha sim`` and tests start it; users don't.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import json

@@ -3,8 +3,6 @@
 Source: proxmox-time, calendar_event.rs and date_time_value.rs (behaviour).
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The description of a simulated site's Ceph."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 RELEASES = {"pacific": "16.2.15", "quincy": "17.2.8", "reef": "18.2.7", "squid": "19.2.3", "tentacle": "20.2.0"}

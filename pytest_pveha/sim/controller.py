@@ -1,7 +1,5 @@
 """Fail a simulated storage over, or back: ``python -m pytest_pveha.sim.controller SOCKET STORAGE over|back``."""
 
-from __future__ import annotations
-
 import marshal
 import socket
 import sys

@@ -1,7 +1,5 @@
 """The port forwards of a simulated site: which port of this machine stands for which address inside of the site."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_pveha.sim.world.network import API_PORT, SSH_PORT

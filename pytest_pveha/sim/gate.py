@@ -1,7 +1,5 @@
 """What a server thread of the site may do with time and the world."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 from contextlib import AbstractContextManager

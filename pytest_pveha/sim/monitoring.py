@@ -3,8 +3,6 @@
 It sees the world as it is. An alert begins when its condition has held for a while, and ends with it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """Page the simulated operator: ``python -m pytest_pveha.sim.pager SOCKET NODE``, with the message on stdin."""
 
-from __future__ import annotations
-
 import marshal
 import os
 import socket

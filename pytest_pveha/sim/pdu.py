@@ -1,7 +1,5 @@
 """The simulated site's PDU as a command: ``python -m pytest_pveha.sim.pdu SOCKET NODE on|off|status``."""
 
-from __future__ import annotations
-
 import marshal
 import socket
 import sys

@@ -3,8 +3,6 @@
 The parts of the world say what happens to them, and ask what their answers are to be; none of them knows who listens.
 """
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

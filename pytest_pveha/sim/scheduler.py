@@ -33,8 +33,6 @@ participants time stands. In paced mode (``speed``) the scheduler also holds eac
 time passes without participants. After ``suspend``, the times in all messages are behind the site's.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import marshal

@@ -5,8 +5,6 @@ process id, and the scheduler's socket ``baton``. ``truth.jsonl`` says what real
 read it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

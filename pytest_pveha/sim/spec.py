@@ -1,7 +1,5 @@
 """The description of a simulated site: plain frozen data, built from the JSON that the run hands over."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import MISSING, dataclass, field, fields
 from typing import Any

@@ -4,8 +4,6 @@ Time is nanoseconds since the site started. Events at the same time are played i
 so the same seed plays the same history.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from heapq import heappop, heappush

@@ -3,8 +3,6 @@
 The project's own tests use another wiring, which plays site and run in one thread.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 import subprocess

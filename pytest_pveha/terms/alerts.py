@@ -1,7 +1,5 @@
 """Find the nodes, guests and topics that an alert mentions."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping

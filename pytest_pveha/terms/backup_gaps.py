@@ -4,8 +4,6 @@ Pruning keeps the last backups, then one for each hour, day, week, month and yea
 gap between two backups is an upper limit of the time between two jobs, and seldom more than that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 

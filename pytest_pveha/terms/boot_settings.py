@@ -1,7 +1,5 @@
 """Compares the settings that decide whether a guest boots, and how fast. ``guest_devices.boot_settings`` reads them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

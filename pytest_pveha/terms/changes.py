@@ -7,8 +7,6 @@ Callers differ only in whose changes they tolerate:
 * The judge excuses what ``OTHERS`` did, for as long as their task lasted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, Literal

@@ -1,7 +1,5 @@
 """The findings about whether production guests would come back."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 ``acceptance/requirements.py`` decides this from the site's runs. Rules: contributing/record.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from enum import StrEnum

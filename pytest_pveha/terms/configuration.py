@@ -1,7 +1,5 @@
 """A site's configuration as a snapshot has it, and how two of them differ."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 """The guests for which a consent's ids and names were given. Proxmox VE gives a freed number to the next new guest."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Numbers of things in a sentence."""
 
-from __future__ import annotations
-
 
 def counted(count: int, thing: str, things: str = "") -> str:
     """Return ``1 node``, ``2 nodes``."""

@@ -5,8 +5,6 @@ LXC.pm, mkfs). If such a disk wasn't unmounted, the kernel watches it twice for 
 timers may be 2 s late each time. A container mounts its disks one after the other (lxc-pve-prestart-hook).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 SHORTEST_MOUNT: Final = 42.0

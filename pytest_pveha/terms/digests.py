@@ -4,8 +4,6 @@ A weak password can be guessed from its hash, so the stored digest leaves out li
 digest still covers them. It also keeps the lines that are known to hold none, so that a reason can quote what changed.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Durations as people read them."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 LONG = 120.0

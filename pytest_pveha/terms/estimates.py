@@ -1,7 +1,5 @@
 """How far a run's duration may lie from its estimate. Method: contributing/planning.md, "How long it takes"."""
 
-from __future__ import annotations
-
 from math import ceil, floor
 
 from pytest_pveha.terms.durations import span

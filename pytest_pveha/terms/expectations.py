@@ -1,7 +1,5 @@
 """What a test finds if a condition doesn't come true, and the condition has no words of its own."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Final
 

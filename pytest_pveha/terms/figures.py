@@ -3,8 +3,6 @@
 With ``exact``, durations stay in seconds, which programs read in JUnit.
 """
 
-from __future__ import annotations
-
 import math
 
 from pytest_pveha.terms import durations

@@ -3,8 +3,6 @@
 A code is defined once, next to the check, measure or rule that finds it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Flag, auto

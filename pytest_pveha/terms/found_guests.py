@@ -1,7 +1,5 @@
 """The guests that a run finds on a cluster, and what has changed about them since another run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict, dataclass
 from typing import Any, Final

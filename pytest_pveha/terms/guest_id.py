@@ -1,7 +1,5 @@
 """A guest's id, such as ``vm:101`` or ``ct:102``: the form that Proxmox's HA uses, and that we store."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Final, NamedTuple
 

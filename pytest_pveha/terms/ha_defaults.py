@@ -5,8 +5,6 @@ fills in defaults), pve-manager 9.2.11 (www/manager6/ha: ResourceEdit.js, rules/
 pve-cluster 9.1.6 (DataCenterConfig.pm).
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

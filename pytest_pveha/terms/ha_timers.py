@@ -4,8 +4,6 @@ Sources: pve-ha-manager 5.2.0 (CRM.pm and LRM.pm, ``$max_time``; NodeStatus.pm, 
 PVE 9.1.9.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 ROUND: Final = 10.0

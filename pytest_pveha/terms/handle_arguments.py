@@ -3,15 +3,14 @@
 A function's annotations say what it wants. While a test runs, ``scenario/named_handles.py`` finds the handles.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from contextvars import ContextVar
 from functools import wraps
-from inspect import BoundArguments, Parameter, isfunction, signature
+from inspect import BoundArguments, Parameter, isfunction
 from typing import Any, Final, NamedTuple
 
 from pytest_pveha.errors import UsageError
+from pytest_pveha.terms.signatures import annotations_of, signature
 
 GUEST = "guest"
 NODE = "node"
@@ -49,8 +48,8 @@ def wanted_by(function: Callable[..., object]) -> dict[str, Wanted]:
     if not function.__module__.startswith("pytest_pveha."):
         return {}
     parameters = {}
-    for name, annotation in function.__annotations__.items():
-        types = str(annotation).split(" | ")
+    for name, annotation in annotations_of(function).items():
+        types = annotation.split(" | ")
         single_kinds = [_ONE[word] for word in types if word in _ONE]
         plural_kinds = [_SEVERAL[word] for word in types if word in _SEVERAL]
         if (single_kinds or plural_kinds) and name not in _NO_NODES:
@@ -70,12 +69,13 @@ def takes_handles[**P, R](function: Callable[P, R], join: Callable[[list[R]], R]
     parameters = wanted_by(function)
     if not parameters:
         return function
+    bind = signature(function).bind
 
     @wraps(function)
     def with_handles(*args: P.args, **kwargs: P.kwargs) -> R:
         __tracebackhide__ = True  # --pdb stops in the test
         try:
-            call = signature(function).bind(*args, **kwargs)
+            call = bind(*args, **kwargs)
             several = _convert(call, parameters, may_repeat=join is not None)
         except (TypeError, UsageError) as error:
             raise UsageError(f"{function.__name__}(): {error}") from None

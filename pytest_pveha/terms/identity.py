@@ -5,8 +5,6 @@ container, to an older node, whose next write would drop ``meta``. Sources, all 
 GuestIdentity.pm; pve-ha-manager, Resources/PVEVM.pm and PVECT.pm, assert_migration_target.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from pytest_pveha.terms.property_strings import options_of

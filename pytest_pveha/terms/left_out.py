@@ -1,7 +1,5 @@
 """Why a test is not part of a run. The plan and the journal list each such test with one of these codes."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pytest_pveha.terms.finding import Code, Finding, define

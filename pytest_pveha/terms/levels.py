@@ -1,7 +1,5 @@
 """The levels that a site has raised or lowered."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any

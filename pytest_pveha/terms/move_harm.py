@@ -1,7 +1,5 @@
 """What a move can do to a guest. The run finds it, and the judge counts it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pytest_pveha.terms.finding import define

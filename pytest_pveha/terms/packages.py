@@ -1,7 +1,5 @@
 """Programs that we run on nodes, their Debian packages, and our own extras."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Paths in the commands that we print for people to paste."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What the owner allows on the command line of a plan, so that its consent asks for it."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Final

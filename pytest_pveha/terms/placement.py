@@ -1,7 +1,5 @@
 """The stored texts that name a node after ``@``: a guest's state there, and the names of what was seen there."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -1,7 +1,5 @@
 """What a run costs guests, in the words that plan and report share."""
 
-from __future__ import annotations
-
 from typing import Final
 
 STOPS: Final = ("crashes", "restarts", "migrations")

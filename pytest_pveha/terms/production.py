@@ -1,7 +1,5 @@
 """How a run treats production: every guest that isn't one of its own test guests."""
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 Mode = Literal["spare", "once", "all"]

@@ -4,8 +4,6 @@ Proxmox VE accepts the options in any order, and one of them may stand without i
 parse_property_string).
 """
 
-from __future__ import annotations
-
 import re
 
 

@@ -1,7 +1,5 @@
 """What a run is for, and how many targets its tests get. A consent names both."""
 
-from __future__ import annotations
-
 from typing import Final, Literal, get_args
 
 Purpose = Literal["quick", "acceptance", "night", "update", "update-and-acceptance"]

@@ -3,8 +3,6 @@
 The interlock's objections have their own codes, in ``faults/safety/objections``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Final

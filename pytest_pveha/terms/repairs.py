@@ -1,7 +1,5 @@
 """An entry of the list of repairs. ``acceptance/repairs.py`` makes that list. Its commands are only printed."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace

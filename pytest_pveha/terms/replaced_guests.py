@@ -1,7 +1,5 @@
 """Whether a VMID still belongs to the same guest. Proxmox VE gives a freed number to the next new guest or clone."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pytest_pveha.terms.tasks import REMOVALS

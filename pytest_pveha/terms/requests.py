@@ -3,8 +3,6 @@
 The paths are those of Proxmox VE's REST schema. The names of parts and settings are those that snapshots store.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Final

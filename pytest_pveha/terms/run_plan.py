@@ -3,8 +3,6 @@
 A field has a default if the plans of earlier versions lack its key, or if a plan only sometimes has it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, fields, is_dataclass
 from types import MappingProxyType

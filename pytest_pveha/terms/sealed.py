@@ -1,7 +1,5 @@
 """Tells a sealed folder from any other, so that nothing writes into it."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

@@ -3,8 +3,6 @@
 Source: PVE Administration Guide, "Shutdown Policy"; pve-ha-manager 5.2, LRM.pm.
 """
 
-from __future__ import annotations
-
 import shlex
 from enum import Enum, auto
 from typing import Final, NamedTuple

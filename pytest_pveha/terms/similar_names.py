@@ -1,7 +1,5 @@
 """Find the name that somebody meant: by its words in any order, by their synonyms, and by its spelling."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from difflib import get_close_matches

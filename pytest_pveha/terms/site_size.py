@@ -1,7 +1,5 @@
 """The largest site that this version supports."""
 
-from __future__ import annotations
-
 from typing import Final
 
 MOST_NODES: Final = 32

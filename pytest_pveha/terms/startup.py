@@ -3,8 +3,6 @@
 Sources: pve-common 9.2.1, pve_parse_startup_order; pve-manager 9.2.11, API2/Nodes.pm, get_start_stop_list.
 """
 
-from __future__ import annotations
-
 import math
 import re
 

@@ -1,7 +1,5 @@
 """The operating system inside a guest."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

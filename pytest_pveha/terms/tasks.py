@@ -13,8 +13,6 @@ HA starts, shuts down, stops and migrates guests through the same API, so its ta
 (API2/HA/Resources.pm), and neither does the command ``ha-manager``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

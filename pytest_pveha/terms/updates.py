@@ -1,7 +1,5 @@
 """The terms of updates: those that a run only watches, and those that ``pveha update`` steers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

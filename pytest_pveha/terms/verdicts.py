@@ -1,7 +1,5 @@
 """The words of verdicts, and the ids that aren't tests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import StrEnum
 from typing import Final

@@ -1,7 +1,5 @@
 """How seldom a run may ask a node about itself, and which gap the judge accepts."""
 
-from __future__ import annotations
-
 from typing import Final
 
 BLIND: Final = 25_000_000_000

@@ -1,7 +1,5 @@
 """Sentences, and the words for verdicts, tests and moments, in all reports and records."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Drive headless Chromium through its DevTools protocol, over two pipes and without any port."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

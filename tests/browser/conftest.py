@@ -1,7 +1,5 @@
 """A browser, and a server that serves run folders as Jenkins does."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from functools import partial

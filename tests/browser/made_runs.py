@@ -1,7 +1,5 @@
 """Runs of any size for the report, as large as the demo's by default."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pytest_pveha.judge.timeline import ChartedAnswers, ChartedFault, Expectation, ProbeTimeline, TestTimeline

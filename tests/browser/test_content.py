@@ -1,7 +1,5 @@
 """What report.html says: a row for each scenario, findings to work on, and figures that people can read."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests report.html in Chromium: on a desktop, a phone and paper, in Jenkins, and with axe-core."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

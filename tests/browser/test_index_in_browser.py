@@ -1,7 +1,5 @@
 """The page of all sites in a browser: on a phone, in dark mode, and in Jenkins."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 

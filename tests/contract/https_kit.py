@@ -1,7 +1,5 @@
 """HTTPS servers that give scripted answers: good ones, and what broken or hostile servers send."""
 
-from __future__ import annotations
-
 import contextlib
 import datetime
 import hashlib

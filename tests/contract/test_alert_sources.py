@@ -1,7 +1,5 @@
 """Reading alerts as an inventory says: from a real Alertmanager's recorded reply, and from a command."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """One BMC as the rest of the package sees it: the same cases by IPMI and by Redfish, whoever made it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A site is described from replies that a real Proxmox VE 9.1.9 control plane gave."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The driver for fence agents, with ClusterLabs' own agents against devices that these tests start on loopback."""
 
-from __future__ import annotations
-
 import atexit
 import json
 import os

@@ -1,7 +1,5 @@
 """What a node types to fence another, with the real ipmitool and curl, at every kind of BMC."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The Perl programs of test guests, run on this machine: the batch beside its simulated twin, and the agent."""
 
-from __future__ import annotations
-
 import base64
 import json
 import shutil

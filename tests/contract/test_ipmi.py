@@ -1,7 +1,5 @@
 """The IPMI client against BMCs. Cases that take ``target`` hold for any BMC; those that take ``bench`` need ours."""
 
-from __future__ import annotations
-
 import json
 import logging
 import os

@@ -1,7 +1,5 @@
 """A BMC that answers rubbish: bits flipped, datagrams cut, grown or another's. Refused in time, never misread."""
 
-from __future__ import annotations
-
 import random
 import socket
 import threading

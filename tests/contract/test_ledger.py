@@ -1,7 +1,5 @@
 """The ledger's program as it is, run by the shells and tools that guests have, read by the run's own readers."""
 
-from __future__ import annotations
-
 import base64
 import os
 import shutil

@@ -4,8 +4,6 @@ The schema is not ours to carry, so ``make test-reference`` reads it from beside
 Where a recorded reply of a real control plane differs from it, the recording is right, and the difference is listed.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from functools import cache

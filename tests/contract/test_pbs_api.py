@@ -1,7 +1,5 @@
 """The backup server's client: its login and its plain-text errors; against servers that lie, and the simulated one."""
 
-from __future__ import annotations
-
 import logging
 import ssl
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The PVE API client against servers that answer, err, stall and lie as real ones do."""
 
-from __future__ import annotations
-
 import contextlib
 import gzip
 import json

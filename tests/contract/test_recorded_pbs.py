@@ -3,8 +3,6 @@
 The backups are encrypted, and in the namespace ``prod``. Our token has DatastoreAudit on that namespace alone.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A test guest as Proxmox VE 9.2 showed it: the layout foretells it, and the simulator plays it."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The Redfish client against services that err, stall and lie, and against one service with several machines."""
 
-from __future__ import annotations
-
 import base64
 import json
 import logging

@@ -4,8 +4,6 @@ The replies are from the node of tests/daemons/debian_node.py: multipath-tools 0
 lvm2 2.03.31 on Linux 6.12. `pvs` has no reply where it would hang.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Callable

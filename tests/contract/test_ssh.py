@@ -1,7 +1,5 @@
 """The SSH client, and testinfra over it, against a real SSH server on loopback that runs a shell of this machine."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -4,8 +4,6 @@
 their results; it runs this module. CONTRIBUTING.md says when to use which.
 """
 
-from __future__ import annotations
-
 import lzma
 import os
 import re

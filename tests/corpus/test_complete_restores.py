@@ -1,7 +1,5 @@
 """What verdict and report say about complete restores, by stored journals."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

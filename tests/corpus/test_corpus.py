@@ -1,7 +1,5 @@
 """The judge gives every stored journal the results that were stored with it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """However a crash cuts a healthy site's test off, that test neither passes nor fails."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

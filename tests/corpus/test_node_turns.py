@@ -1,7 +1,5 @@
 """Which nodes a run has tested, and whose turn it is afterwards."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

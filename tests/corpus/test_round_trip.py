@@ -1,7 +1,5 @@
 """The models of journal lines lose nothing of what earlier and present versions have written."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.logbook.journal import canonical_json

@@ -1,7 +1,5 @@
 """BMCs that we did not write, OpenIPMI's ipmi_sim: how one is set up, and how it holds a laboratory machine's power."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from pathlib import Path

@@ -3,8 +3,6 @@
 Run as a program with ``INVENTORY SECONDS``, it lets the bad member carry alone as a run does, to be killed.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 from itertools import count

@@ -1,7 +1,5 @@
 """A network namespace that plays a node for the programs in closed networks, with files and guest tools of its own."""
 
-from __future__ import annotations
-
 import secrets
 import subprocess
 import sys

@@ -4,8 +4,6 @@ What of Proxmox VE stands between its API and the agent is played here: the same
 qemu-server makes of them (PVE/API2/Qemu/Agent.pm, PVE/QemuServer/Agent.pm). It has no network.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

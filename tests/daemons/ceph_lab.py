@@ -1,7 +1,5 @@
 """A real Ceph on the laboratory's machines: mons, mgrs and OSDs on files, public and cluster network apart."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Clusters of real corosync daemons on the laboratory's machines, each with a real sshd, and our handles of them."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

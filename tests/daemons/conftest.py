@@ -1,7 +1,5 @@
 """The laboratory in which the real daemons run: one for all tests of a run."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path

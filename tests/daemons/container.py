@@ -4,8 +4,6 @@ It shares this host's network and listens on loopback alone. Everything it mount
 and it dies with whoever started it, so that nothing is left of it.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

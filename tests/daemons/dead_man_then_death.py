@@ -1,7 +1,5 @@
 """Arms a dead-man on the only node of an inventory's site, says so, and is killed: ``INVENTORY RUN FAULT SECONDS``."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

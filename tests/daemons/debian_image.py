@@ -1,7 +1,5 @@
 """The kernel and the disk of a Debian 13 node for QEMU, built once and kept in the cache."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import zlib

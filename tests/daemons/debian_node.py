@@ -3,8 +3,6 @@
 It has what the host's kernel may lack: netem, bonds, VLANs, an iSCSI initiator and multipath. Its CPU is emulated.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

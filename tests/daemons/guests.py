@@ -3,8 +3,6 @@
 They live in the laboratory's switch, and die with whoever started them.
 """
 
-from __future__ import annotations
-
 import json
 import lzma
 import os

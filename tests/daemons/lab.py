@@ -5,8 +5,6 @@ A machine is a network namespace with processes, mounts and a host name of its o
 its owner holds locked. A lab whose folder nobody holds has lost its owner, and the next lab clears it away.
 """
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import functools

@@ -3,8 +3,6 @@
 Run as a program, within a network namespace (``unshare --net``), it prints what came of it as JSON.
 """
 
-from __future__ import annotations
-
 import ctypes
 import heapq
 import json

@@ -3,8 +3,6 @@
 It starts none of their daemons: the tests do, on machines of their own.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

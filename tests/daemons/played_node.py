@@ -6,8 +6,6 @@ is corosync's own log in journalctl's form, with what ``logger`` wrote. Words an
 node that loses its power loses its timers in memory; ``boot`` starts those of unit files anew, as systemd would.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fnmatch
 import os

@@ -4,8 +4,6 @@ It plays only what the API would say: the cluster has the shared LVM storage ``v
 node has a disk there. What the nodes do and report is real.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

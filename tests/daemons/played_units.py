@@ -6,8 +6,6 @@ what it starts by itself and what it is told to, ``reset-failed`` forgets), and 
 /run/systemd/system. Words and statuses are those of systemctl(1), systemd 252.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """An iSCSI array with two portals (tgt), and a Debian node that uses its LUN through multipath and LVM."""
 
-from __future__ import annotations
-
 from clusters import eventually
 from debian_node import DebianNode
 from lab import Lab

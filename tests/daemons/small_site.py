@@ -1,7 +1,5 @@
 """A site without Proxmox as a user has it: nodes with corosync, sshd, a BMC and a QEMU each, and its inventory."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Debian's Prometheus and Alertmanager watch a real corosync, and a run reads their alerts."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ What the real ones print is recorded in ``recorded/corosync-3.1.7.json``; ``RECO
 and ring ids differ from cluster to cluster and are compared by kind.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The cable trial on Linux's bonding driver, with real frames, systemd's timers, and our own SSH over the same bond."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """The ledger in a real guest: QEMU killed and started again on its disk, stopped, and throttled, by a real agent."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import pairwise
 from pathlib import Path

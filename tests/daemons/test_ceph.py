@@ -1,7 +1,5 @@
 """Real Ceph, read by our handle, and what happens to it against what was predicted from its maps."""
 
-from __future__ import annotations
-
 import pytest
 from ceph_lab import BACK, DOWN_OUT, PGS, POOL, PUBLIC, SETTLES, TOOLS, CephCluster
 from clusters import CLOCK, eventually

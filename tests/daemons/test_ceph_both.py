@@ -4,8 +4,6 @@ What the real one says is recorded in ``recorded/ceph-16.2.15.json``; ``RECORD=1
 cluster to cluster (addresses, epochs, where CRUSH put which placement group, how many objects there are) is left out.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Our faults of Ceph on a real one: made, seen to bite by another path, undone; and undone by what a node would do."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A guest whose disk is on real Ceph: what its ledger tells of a dead host, and of its own death."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The load on a scratch image, on a real Ceph: its figures against Ceph's own, a rebuild, and every way to end it."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

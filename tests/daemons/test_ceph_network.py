@@ -1,7 +1,5 @@
 """Our cuts of Ceph's networks on a real one: what is called down, and for how long nothing is written."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import pairwise

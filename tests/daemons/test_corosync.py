@@ -4,8 +4,6 @@ Figures seen are corosync's with a token of 3.125 s. Ceilings are generous, for 
 happen early, or at all, is checked exactly.
 """
 
-from __future__ import annotations
-
 import re
 import signal
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The dead-man on the real systemd, as on the simulated one: armed, seen armed, fires alone, is disarmed for good."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The program that waits for a VM's first ARP packet, on a real kernel. One namespace is the node, and one the VM."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The program of the network trial, between network namespaces on a real bridge."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Real guests, killed, moved and reset by their watchdogs: what we measure from outside against what QEMU says."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any

@@ -1,7 +1,5 @@
 """The IPMI client against the simulated BMC and OpenIPMI's ipmi_sim, which we did not write: the same cases on both."""
 
-from __future__ import annotations
-
 import signal
 import socket
 import subprocess

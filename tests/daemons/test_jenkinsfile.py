@@ -1,7 +1,5 @@
 """The Jenkinsfile, played by Debian's Groovy, which is of the same line (2.4) as Jenkins' own."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

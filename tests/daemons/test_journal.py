@@ -1,7 +1,5 @@
 """The journal and the units of a node, the real journald's and systemd's and the simulated site's: the same cases."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """A run that was killed in the midst of it leaves nothing of its network faults, its storage and its guests."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The laboratory itself: its machines are apart, die as machines do, and nothing is left of it."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

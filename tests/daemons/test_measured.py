@@ -3,8 +3,6 @@
 Lateness and tight intervals depend on the machine, so ``make bench`` holds them against their goals.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 

@@ -1,7 +1,5 @@
 """Storage paths on real software: open-iscsi, multipathd and LVM in a Debian node, against tgt with two portals."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

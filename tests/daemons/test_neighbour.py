@@ -1,7 +1,5 @@
 """A copy's closed network and the program in it, on a real kernel. One namespace is the node, and one the copy."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack

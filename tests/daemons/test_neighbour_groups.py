@@ -1,7 +1,5 @@
 """Copies reach each other only through their programs, and give way to production. The kernel is real."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -3,8 +3,6 @@
 With RECORD=1 the first test writes ``recorded/netem.json``, for tests/simulated/sim/test_netem_outputs.py.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """What a node says of its next boot, and searches of its journal: real systemds and the simulated site alike."""
 
-from __future__ import annotations
-
 import pytest
 from test_journal import Place, place
 

@@ -1,7 +1,5 @@
 """The program that pings across the guests' networks, on a real kernel. One namespace is a node, and one a guest."""
 
-from __future__ import annotations
-
 import pytest
 from bridge_node import NODE
 from clusters import CLOCK, eventually

@@ -1,7 +1,5 @@
 """Real applications: what the probes and the judge report contains what an independent client saw."""
 
-from __future__ import annotations
-
 import socket
 import struct
 import threading

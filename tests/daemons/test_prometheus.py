@@ -1,7 +1,5 @@
 """Debian's Prometheus reads what ``pveha metrics`` writes, through the textfile collector of its node exporter."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import socket

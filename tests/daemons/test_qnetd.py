@@ -1,7 +1,5 @@
 """The quorum device against corosync-qdevice and corosync-qnetd: lost, back, and deciding between two halves."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

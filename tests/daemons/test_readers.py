@@ -1,7 +1,5 @@
 """Seals and reports as those read them who have none of our software: OpenSSH, OpenSSL and a browser."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """The quorum suites that need no Proxmox, as a user plays them on a small real site: each takes three minutes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -5,8 +5,6 @@ So the commands are typed as a user types them, and must refuse; what needs no A
 surveys that the suites are made of.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The suites as a user plays them on a small real site without Proxmox: by its inventory, with pytest."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

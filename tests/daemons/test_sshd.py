@@ -3,8 +3,6 @@
 What only a laboratory can do, cables pulled and processes ended, is asked of the real one alone.
 """
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 import threading

@@ -4,8 +4,6 @@ The clients are QEMU's own, libnfs and libiscsi, for a kernel's mount needs modu
 kernel waits for a lost server is its own; what the cut does to the connection is the same.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import subprocess

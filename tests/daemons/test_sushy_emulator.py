@@ -1,7 +1,5 @@
 """The Redfish client against the simulated service and OpenStack's sushy-emulator: the same cases on both."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import sys

@@ -3,8 +3,6 @@
 Our handles straight on its world; or, where it is the wire that matters, the whole site in a process of its own.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

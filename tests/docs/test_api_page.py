@@ -1,12 +1,11 @@
 """The manual shows a part of ``pytest_pveha.api``, and docstrings explain all of it."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from pathlib import Path
 
 from pytest_pveha import api
+from pytest_pveha.terms.signatures import return_annotation
 
 ROOT = Path(__file__).parents[2]
 
@@ -17,7 +16,7 @@ def test_every_name_has_a_docstring() -> None:
     for prefix, module in list(things.items()):
         if inspect.ismodule(module):
             for name, function in inspect.getmembers(module, inspect.isfunction):
-                if function.__annotations__.get("return") == "Condition" and not name.startswith("_"):
+                if return_annotation(function) == "Condition" and not name.startswith("_"):
                     things[f"{prefix}.{name}"] = function
     things |= {f"PowerLoss.{name}": step for name, step in vars(api.PowerLoss).items() if not name.startswith("_")}
     assert {"recovery_time", "ha.fenced", "PowerLoss.expect_fence"} <= things.keys()

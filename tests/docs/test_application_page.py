@@ -1,7 +1,5 @@
 """The page about testing one's own application works as printed, and a test guest never passes for that application."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The manual lists every command and exit code, and a command's help explains each of its arguments."""
 
-from __future__ import annotations
-
 import argparse
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The generated parts of the manual are up to date."""
 
-from __future__ import annotations
-
 from docs import update_blocks
 
 

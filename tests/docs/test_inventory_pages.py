@@ -1,7 +1,5 @@
 """The pages about the inventory list exactly the keys, choices and defaults of the models."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Users read ordinary words: in the manual, also in its generated pages, and in every text of the package."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

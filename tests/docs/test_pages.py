@@ -1,7 +1,5 @@
 """The pages hold together: links resolve, commands exist, and nothing in them belongs to one machine."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The page's ``pveum`` commands, typed on simulated clusters, give the API token what the product asks for."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from argparse import ArgumentParser

@@ -4,8 +4,6 @@
 runs on the copy that ``pveha simulate`` makes. pip needs its package index.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """The reference pages list exactly what the code has: options, settings, fixtures, markers, faults, verdicts, codes."""
 
-from __future__ import annotations
-
 import argparse
 import inspect
 import re

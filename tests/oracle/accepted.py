@@ -3,8 +3,6 @@
 The other half, that a healthy site is accepted, needs the test's word: see ``Watch.check``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from tests.oracle import harm

@@ -1,7 +1,5 @@
 """Promise 1: nothing happened that the consent and the plan didn't announce."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator

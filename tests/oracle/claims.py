@@ -3,8 +3,6 @@
 Source of the definitions: contributing/judging.md, "Time to recover".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """No restored copy ever has a link to a real network. A closed network, or a second copy, needs consent."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import pairwise
 

@@ -3,8 +3,6 @@
 An incomplete record counts as a failure, and is never accepted.
 """
 
-from __future__ import annotations
-
 import html
 import json
 import re

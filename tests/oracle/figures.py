@@ -1,7 +1,5 @@
 """Promise 3: the counts of crashes and moves are true, and each reported downtime lies within its bounds."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 from itertools import product

@@ -1,7 +1,5 @@
 """Writes the records of a command by hand, so that a test can put one untruth into them."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tells the harm that a command did or risked from what the site did by itself. Several promises need that."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

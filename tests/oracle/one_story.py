@@ -1,7 +1,5 @@
 """A run's terminal, verdict and exit code tell the same story. Source: docs/reference/verdicts.md."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

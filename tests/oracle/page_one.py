@@ -1,7 +1,5 @@
 """A record says no more than its evidence: page one agrees with the rows behind it, and no warning is lost."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

@@ -1,7 +1,5 @@
 """Every page that a command writes gives the same answer: terminal, report, summary, JUnit, record and index."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

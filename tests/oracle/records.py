@@ -1,7 +1,5 @@
 """Reads what the product has written, and joins it with the simulator's record of one command."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Nothing writes into a sealed folder, so its evidence survives every later command."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from pathlib import Path

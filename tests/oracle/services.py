@@ -1,7 +1,5 @@
 """Each proven guest serves all its services within its signed time, whichever guests fail together with it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from math import inf

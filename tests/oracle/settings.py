@@ -1,7 +1,5 @@
 """Promise 5: a colleague's change stays, and our settings don't."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterator

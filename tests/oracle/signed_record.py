@@ -4,8 +4,6 @@ Nothing here knows when the product lets a proof count. Each statement of accept
 simulator's own record of the past, or with what happens in a fork of the site today.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import date, datetime

@@ -3,8 +3,6 @@
 Whether the printed runbook keeps the record's times, tests/proof/generated/test_generated_standbys.py finds out.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass

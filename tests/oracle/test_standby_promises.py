@@ -1,7 +1,5 @@
 """The oracle notices each untruth in the records of a standby's drill."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.oracle.forgery import Records

@@ -1,7 +1,5 @@
 """Reads the simulator's own record, truth.jsonl. All moments are seconds since the site began."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """A broken promise."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

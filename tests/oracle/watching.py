@@ -1,7 +1,5 @@
 """Finds the records that one command has written below a folder, and asks each promise about them."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Promise 2: what is broken at the end is named, with exit code 7. No guest migrated to older software."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Source of the definitions: contributing/judging.md, "Writes".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from math import inf
 

@@ -4,8 +4,6 @@ ceph/ has three journals of a6ed539, from Proxmox VE 9.2.11 with Ceph 18.2.7 on 
 In ceph/truth.txt, a line with ``last=SECONDS`` is the end of a write that took so long.
 """
 
-from __future__ import annotations
-
 import lzma
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The times that an acceptance on three nodes of Proxmox VE 9.2.11 promised held when their CRM master lost power."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Journals of runs on a real control plane get the results in expected.toml, which also says how to add one."""
 
-from __future__ import annotations
-
 import lzma
 import tomllib
 from dataclasses import dataclass

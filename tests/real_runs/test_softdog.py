@@ -1,7 +1,5 @@
 """The real watchdog-mux on a real softdog resets a node within the times that the suites and ``incident`` expect."""
 
-from __future__ import annotations
-
 import tomllib
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A user's project for runs of pytest, which leaves no simulated site behind."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import Iterator

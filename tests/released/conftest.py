@@ -1,7 +1,5 @@
 """A release's folder for each test that asks for it, and the tools to use what lies there as a user would."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

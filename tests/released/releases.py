@@ -1,7 +1,5 @@
 """What earlier versions left on users' disks."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shutil

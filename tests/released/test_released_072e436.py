@@ -1,7 +1,5 @@
 """What only users of 072e436 have: a reports folder with its store and pin, a register, and what `pveha init` wrote."""
 
-from __future__ import annotations
-
 import json
 from datetime import datetime
 from pathlib import Path

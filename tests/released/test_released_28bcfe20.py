@@ -1,7 +1,5 @@
 """What users of 28bcfe20 have: the demo's run, and its complete record."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

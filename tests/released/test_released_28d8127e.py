@@ -1,7 +1,5 @@
 """What only users of 28d8127e have: records with sealed inputs, of which the second accepts a guest without proof."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What only users of 58f7dd6e have: a run with trials, a standing consent, and an update that stopped."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from datetime import datetime

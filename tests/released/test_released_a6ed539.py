@@ -1,7 +1,5 @@
 """What only users of a6ed539 have: a run that spared production, an acceptance record, and an emptied node."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 from pathlib import Path

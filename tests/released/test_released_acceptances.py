@@ -1,7 +1,5 @@
 """What users have since 7ad88293: a run of the preset `acceptance`, and its complete record."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What only users of cd5e6294 have: a standby's drill, and records that say whether they are complete."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

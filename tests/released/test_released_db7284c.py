@@ -1,7 +1,5 @@
 """What only users of db7284c have: a watched update, forecasts in the store, `assess --json`, and an isolated node."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

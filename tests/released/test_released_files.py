@@ -1,7 +1,5 @@
 """Inventories and journals of earlier versions mean what they meant."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Run folders that earlier versions wrote are verified, judged, counted and healed by this one."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shutil

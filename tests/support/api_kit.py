@@ -1,7 +1,5 @@
 """The product's handles on a simulated cluster's API, without a network between them."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any, cast
 from urllib.parse import unquote

@@ -1,7 +1,5 @@
 """A BMC to test against: the simulated server on a loopback socket, and a machine that obeys at once."""
 
-from __future__ import annotations
-
 import socket
 import tempfile
 import threading

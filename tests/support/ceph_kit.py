@@ -1,7 +1,5 @@
 """What the simulated Ceph's tests share: a site, what happened on it, and when."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pytest_pveha.clock import SECOND

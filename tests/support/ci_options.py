@@ -1,7 +1,5 @@
 """An option for CI: report the tests that needed a retry."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

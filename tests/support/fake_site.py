@@ -6,8 +6,6 @@ An answer is a value to return, an error to raise, or a function. A function nam
 Names, parameters, calls and results must fit the real class. A question without an answer fails the test.
 """
 
-from __future__ import annotations
-
 import dis
 import inspect
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -37,6 +35,7 @@ from pytest_pveha.handles.wire.ssh import CommandResult, Ssh
 from pytest_pveha.inventory.storage import Backup
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact
+from pytest_pveha.terms import signatures
 
 Answers = Mapping[str, Any]
 
@@ -88,8 +87,8 @@ def _unstated(real: Callable[..., Any]) -> Callable[..., NoReturn]:
 
 
 def _method(real: Callable[..., Any], answer: Any) -> Callable[..., Any]:
-    signature = inspect.signature(real)
-    wanted = inspect.signature(answer).parameters if callable(answer) else {}
+    signature = signatures.signature(real)
+    wanted = signatures.signature(answer).parameters if callable(answer) else {}
     for name, parameter in wanted.items():
         if name not in signature.parameters and parameter.default is parameter.empty:
             raise TypeError(f"{real.__qualname__} has no parameter {name}")
@@ -108,7 +107,7 @@ def _method(real: Callable[..., Any], answer: Any) -> Callable[..., Any]:
             raise answer
         if not callable(answer):
             return checked(answer)
-        ours = inspect.signature(answer).bind_partial()
+        ours = signatures.signature(answer).bind_partial()
         ours.arguments.update({name: call.arguments.get(name) for name in wanted if name in signature.parameters})
         return checked(answer(*ours.args, **ours.kwargs))
 
@@ -120,7 +119,7 @@ def _attributes(real: type) -> frozenset[str]:
     """Return the attributes that the class and its bases declare, or that their constructors set."""
     constructors = [made for base in real.__mro__ if inspect.isfunction(made := vars(base).get("__init__"))]
     stored = {one.argval for made in constructors for one in dis.get_instructions(made) if one.opname == "STORE_ATTR"}
-    return frozenset(stored.union(*map(inspect.get_annotations, real.__mro__)))
+    return frozenset(stored.union(*map(signatures.annotations_of, real.__mro__)))
 
 
 @cache

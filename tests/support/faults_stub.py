@@ -1,7 +1,5 @@
 """Write the stub of the fixture ``faults`` from the registered verbs. Type ``python tests/support/faults_stub.py``."""
 
-from __future__ import annotations
-
 import inspect
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What tests assert of a verdict instead of its sentences."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

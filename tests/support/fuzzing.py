@@ -1,7 +1,5 @@
 """How hard a fuzz test tries: some examples in ``make test``, many in ``make proof``; the same ones every time."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

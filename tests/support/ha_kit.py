@@ -1,7 +1,5 @@
 """A world with everything that happened written down, for tests that say when what must happen."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pytest_pveha.clock import SECOND

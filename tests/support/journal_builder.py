@@ -1,7 +1,5 @@
 """Handmade journals: a whole accepted run, from which tests change or take away."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any

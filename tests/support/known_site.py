@@ -1,7 +1,5 @@
 """A site of which a test says everything that the interlock could ask."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Mapping
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Simulated sites of any size, and what it costs to read them."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

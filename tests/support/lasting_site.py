@@ -11,8 +11,6 @@ The functions run in the site's process, and get its ``World`` first. Define the
 imported by its full name. The commands read the date from the site's clock.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import pickle

@@ -1,7 +1,5 @@
 """An in-process site whose guests a test configures, and the decisions about their moves."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from pathlib import Path

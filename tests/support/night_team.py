@@ -3,8 +3,6 @@
 A real shell expands each command, with the runbook's own function ``newest``. The simulated node then runs it.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

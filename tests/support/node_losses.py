@@ -1,7 +1,5 @@
 """Lose a node in forks of a simulated site, and let it return at its worst moments. No timer of the product is used."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from math import inf
 

@@ -1,7 +1,5 @@
 """The customer's path on a simulated site: plan an acceptance, paste its consent, and type the ordered command."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

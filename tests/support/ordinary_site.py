@@ -1,7 +1,5 @@
 """An ordinary site of any size, on which we measure how long the presets take."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.proof.generated.healthy_site import HARDWARE

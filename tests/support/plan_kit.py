@@ -1,7 +1,5 @@
 """Plans for tests that care about only a few of their values."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Chooses the target that plays a case, and records results for the tables in the folder PROOF_TABLES."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence

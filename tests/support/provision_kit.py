@@ -1,7 +1,5 @@
 """The product's handles on an in-process simulated site, with the nodes' shells and the world's own time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from copy import deepcopy
 from dataclasses import replace

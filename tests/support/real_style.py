@@ -9,8 +9,6 @@ Everything then runs as on a real cluster: live clock, pinned certificates, host
 the nodes' clocks agree with ours; at any other they do not, and the readiness check of the clocks says so.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import ssl

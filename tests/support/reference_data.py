@@ -1,7 +1,5 @@
 """Read the data of ``make test-reference``, which lies beside the checkout. CONTRIBUTING.md says where to get it."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A run in this process, without a pytest around it: for what is refused, which is over before anything happens."""
 
-from __future__ import annotations
-
 import os
 import traceback
 from collections.abc import Callable, Iterator, Mapping, Sequence

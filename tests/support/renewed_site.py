@@ -1,7 +1,5 @@
 """What happens to an accepted site before its job runs. Pass the changes to ``LastingSite.call``."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection
 from dataclasses import replace

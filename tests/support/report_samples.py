@@ -1,7 +1,5 @@
 """A run as the reports get it: two tests, six guests, one of them too slow in the rejected variant."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any

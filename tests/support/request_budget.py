@@ -1,7 +1,5 @@
 """What the quick run of version 0.7's demo sends to its nodes, and how much that may be. That site never changes."""
 
-from __future__ import annotations
-
 import json
 
 from tests.support import whole_run

@@ -1,7 +1,5 @@
 """What the servers' tests share: a small site, a gate over it, and patience played in the world's own time."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Callable, Iterator

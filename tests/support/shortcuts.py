@@ -1,7 +1,5 @@
 """Spare the tests' processes work that they would repeat thousands of times with the same result."""
 
-from __future__ import annotations
-
 import argparse
 from functools import cache
 from typing import Any

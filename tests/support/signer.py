@@ -1,7 +1,5 @@
 """The owner of a simulated site, who vouches for its evidence."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A simulated site without a run: the product's own eyes and hands on it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

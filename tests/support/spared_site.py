@@ -1,7 +1,5 @@
 """A simulated site whose node pve2 has a guest of each kind that an evacuation treats in its own way."""
 
-from __future__ import annotations
-
 from collections import Counter
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A simulated standby behind the product's handles, without a network between them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from pathlib import Path

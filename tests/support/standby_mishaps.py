@@ -1,7 +1,5 @@
 """What tests plant in a running standby, with ``LastingSite.call``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """A standby of one node. It takes over a VM and a container, and has a VM of its own with the same number."""
 
-from __future__ import annotations
-
 from typing import Any
 
 BLOCKS: dict[str, Any] = {

@@ -1,7 +1,5 @@
 """A clock for tests with real sockets, whose deadlines pass only when the test says so."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Sites whose guests lie on NFS, on iSCSI, or on ZFS with replication: blocks of an inventory, and of its simulator."""
 
-from __future__ import annotations
-
 from typing import Any
 
 STORAGES: dict[str, Any] = {"storages": {"vault": {"redundant": True}}}

@@ -1,7 +1,5 @@
 """The stretched site that ships, as far as it differs from the default: what tests change parts of."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from ruamel.yaml import YAML

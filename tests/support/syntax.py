@@ -1,7 +1,5 @@
 """Walk the syntax of the whole package quickly, for the tests that hold it to a rule."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 

@@ -5,8 +5,6 @@ With ``--round FILE`` it leaves out what earlier proofs of the same round have p
 PYTEST_DONT_REWRITE, because other modules import this plugin first.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import time

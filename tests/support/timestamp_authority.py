@@ -1,7 +1,5 @@
 """A timestamp authority (RFC 3161) on 127.0.0.1 that signs with ``openssl ts``."""
 
-from __future__ import annotations
-
 import itertools
 import subprocess
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The tests that a plan grants are the tests that run. Every whole run and every stored journal is held to that."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

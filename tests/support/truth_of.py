@@ -1,7 +1,5 @@
 """When a run reports that a lost node's guests ran again."""
 
-from __future__ import annotations
-
 from tests.support.whole_run import Outcome
 
 

@@ -1,7 +1,5 @@
 """An administrator who updates a simulated site while ``pveha watch`` looks on. Each is a planted "defect"."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Hold a verdict to its published JSON Schema."""
 
-from __future__ import annotations
-
 from functools import cache
 
 from jsonschema import Draft202012Validator

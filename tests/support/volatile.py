@@ -3,8 +3,6 @@
 Everything else must be the same byte for byte. That includes times, since a simulated site has its own clock.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Any, Final

@@ -6,8 +6,6 @@ itself or by kill -9. A test that depends on a fresh interpreter puts ``COLD`` i
 ``IN_PROCESS`` there, ``run`` plays the command and its simulated site in one process (``tests/support/in_process``).
 """
 
-from __future__ import annotations
-
 import atexit
 import ctypes
 import faulthandler

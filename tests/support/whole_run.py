@@ -1,7 +1,5 @@
 """Run the tool as a user does: pytest in a separate process, against its own simulated site."""
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """A retry hides no failure."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support import ci_options

@@ -1,7 +1,5 @@
 """The live clock: whoever sets this machine's calendar meanwhile changes no duration, and opens no window."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime, timedelta
 

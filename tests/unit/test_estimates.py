@@ -1,7 +1,5 @@
 """An estimate is printed as a range, and windows are planned with its upper end."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 

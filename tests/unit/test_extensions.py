@@ -1,7 +1,5 @@
 """Modules of other packages are loaded by their entry points."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The fake site refuses answers that no real handle could give."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.errors import Unreachable

@@ -1,7 +1,5 @@
 """Imports go one way, so that each part can be read, tested and replaced without those above it."""
 
-from __future__ import annotations
-
 import ast
 import sys
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """A file that a user names is read however it was saved. A wrong one is refused with its cause, and quickly."""
 
-from __future__ import annotations
-
 import base64
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a pip install gets: the wheel holds all that a run needs, and the locks all that the wheel needs."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """A pass asks each question once, and never gives an old answer to code that needs the present."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from itertools import count

@@ -1,7 +1,5 @@
 """The programs for nodes and guests are valid in their languages. ruff and mypy check those in Python."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

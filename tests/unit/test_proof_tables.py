@@ -1,7 +1,5 @@
 """The tables of ``make proof`` show the worst verdicts, and wrong ones apart."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """No command of the inventory outlives its limit or us, breaks us by its output, or gets our secrets."""
 
-from __future__ import annotations
-
 import os
 import select
 import subprocess

@@ -1,7 +1,5 @@
 """On a full disk, a user's file keeps its old content, and a new one doesn't appear."""
 
-from __future__ import annotations
-
 import errno
 import os
 import resource

@@ -1,7 +1,5 @@
 """Names the rows in which two versions of acceptance.json differ."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any, Final

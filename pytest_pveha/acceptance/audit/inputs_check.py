@@ -1,7 +1,5 @@
 """Holds a record's inputs against the archive, because whoever has the key could edit the inputs too."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass

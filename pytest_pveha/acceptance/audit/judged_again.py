@@ -1,7 +1,5 @@
 """Reads the folders that a record's inputs name, and judges each run again from its journal."""
 
-from __future__ import annotations
-
 import gc
 import multiprocessing
 import os

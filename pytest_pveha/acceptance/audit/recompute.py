@@ -1,7 +1,5 @@
 """Computes a record again from its inputs and its runs' journals, and compares it with the sealed one."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Holds a run's pages against its verdict, because whoever has the key could edit them and seal the folder again."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

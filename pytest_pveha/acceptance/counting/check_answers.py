@@ -1,7 +1,5 @@
 """What is left of a readiness check's answer, once passing work has explained what it can."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Rules 3 and 4: a pass goes stale with time, or if something changes that it depends on."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from datetime import datetime, timedelta
 from functools import cache, cached_property

@@ -1,7 +1,5 @@
 """Each guest's newest forecast, and what has happened to the guest since."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Rules 1 and 2: the newest result of each test counts, and so does a rejection until the same test has answered it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Rules 5 and 6: readiness checks and refusals speak against the site until their cause is seen to be gone."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property

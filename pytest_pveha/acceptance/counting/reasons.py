@@ -4,8 +4,6 @@ Each text is a whole sentence, because a record prints it as it is. No run repor
 their level.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pytest_pveha.terms.finding import Code

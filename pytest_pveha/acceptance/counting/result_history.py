@@ -1,7 +1,5 @@
 """Each test's results from all runs, and why the other tests have none."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from pytest_pveha.acceptance.counting.check_answers import is_only_rebalancing

@@ -1,7 +1,5 @@
 """The inputs of the rules, and what they say about the site as it was seen last."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime, tzinfo

@@ -4,8 +4,6 @@ A failure fails the node, and a granted trial must come to its end. Without the 
 was before the trial existed, and the record lists its cables as untested.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

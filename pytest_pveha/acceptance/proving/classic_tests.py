@@ -1,7 +1,5 @@
 """A classic test is proven if it passed with its own fault, measured its main figure, and left nothing out."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial

@@ -3,8 +3,6 @@
 To explain a sentence of a record, find it here, and then find the rule that returns its code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto

@@ -1,7 +1,5 @@
 """The gaps of a guest that needs another machine. ``judge/needs.py`` has what its copy has shown."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from math import ceil
 from typing import Final

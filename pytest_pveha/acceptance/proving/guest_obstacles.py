@@ -3,8 +3,6 @@
 Nothing in this file makes a guest proven or failed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property

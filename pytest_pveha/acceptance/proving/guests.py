@@ -5,8 +5,6 @@ contributing/record.md, and the first that the guest doesn't meet is its gap. ``
 whether any run can close that gap.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from functools import cached_property

@@ -4,8 +4,6 @@ That test is the node's own proof, of its BMC, its watchdog, its cables and its 
 ``shared_software.py`` tells whether another node's loss has proven the software since.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Which guests can be restored. A restore proves a classic test, and times the guest's boot."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pytest_pveha.acceptance.proving import gaps

@@ -3,8 +3,6 @@
 The numbers are those of "Nodes" in docs/reference/acceptance.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import cached_property

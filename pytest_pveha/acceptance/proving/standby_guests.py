@@ -1,7 +1,5 @@
 """A standby's guest is proven if the newest drill met the objectives of its tier, and that drill still counts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final

@@ -3,8 +3,6 @@
 The restores of other guests say nothing about that one, so the classic test isn't proven meanwhile.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Nothing else may speak against the site: no readiness check, no refusal, and no other test (rules 5 to 7)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Assess a cluster: its checks, its forecast and the next step, as one value."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace

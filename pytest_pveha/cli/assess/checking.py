@@ -1,7 +1,5 @@
 """Ask the readiness checks, and sort their answers by what this access and this inventory let them know."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress

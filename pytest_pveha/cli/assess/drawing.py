@@ -3,8 +3,6 @@
 The template draws these shapes, so all names stay text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from math import ceil

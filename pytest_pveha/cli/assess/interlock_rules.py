@@ -1,7 +1,5 @@
 """The interlock's rules that are about the cluster itself and not about one fault, as checks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import product

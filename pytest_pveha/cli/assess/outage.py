@@ -1,7 +1,5 @@
 """Read a cluster that lacks a node or its quorum. It asks nothing per guest, and waits only once for dead nodes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """An assessment as one HTML file that needs no other."""
 
-from __future__ import annotations
-
 from markupsafe import Markup
 
 from pytest_pveha import __version__

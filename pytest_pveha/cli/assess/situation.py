@@ -1,7 +1,5 @@
 """An outage in words: what is down, what HA does about it, and how long to wait. Pure."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterator, Sequence

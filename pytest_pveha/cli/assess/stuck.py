@@ -1,7 +1,5 @@
 """Choose the ways out for the guests that HA won't start by itself. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace

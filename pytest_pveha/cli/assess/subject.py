@@ -1,7 +1,5 @@
 """The site that is assessed: that of an inventory, or one that describes itself."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace

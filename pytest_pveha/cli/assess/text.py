@@ -1,7 +1,5 @@
 """An assessment in words: the sentences of all forms, the page for a terminal, and a line for monitoring."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Iterator, Sequence

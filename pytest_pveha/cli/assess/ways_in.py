@@ -1,7 +1,5 @@
 """The three ways into a cluster without an inventory: SSH to one node, a node itself, and a token for its API."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field, replace

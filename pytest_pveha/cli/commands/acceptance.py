@@ -1,7 +1,5 @@
 """``pveha acceptance``: combine a site's runs into one sealed record to sign."""
 
-from __future__ import annotations
-
 import argparse
 import gc
 import sys

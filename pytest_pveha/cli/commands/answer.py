@@ -1,7 +1,5 @@
 """``pveha answer``: list the questions that a run asks its operators, or answer one from another terminal."""
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 

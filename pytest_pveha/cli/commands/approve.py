@@ -1,7 +1,5 @@
 """``pveha approve``: a second person signs a plan."""
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 

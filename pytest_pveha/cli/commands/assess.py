@@ -1,7 +1,5 @@
 """``pveha assess``: what is wrong with a cluster's HA, and what happens if a part of it fails. It only reads."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """``pveha check``: check the inventory, and whether its site matches it and is ready to be tested. Changes nothing."""
 
-from __future__ import annotations
-
 import argparse
 import re
 import shutil

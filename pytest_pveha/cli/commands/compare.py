@@ -1,7 +1,5 @@
 """``pveha compare``: say what is better or worse in one run than in another, and what changed on the site between."""
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """``pveha demo``: take a simulated cluster through the README's three commands, from any installation."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex

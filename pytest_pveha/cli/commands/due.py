@@ -1,7 +1,5 @@
 """``pveha due``: list what must be tested again, when, and why."""
 
-from __future__ import annotations
-
 import argparse
 from datetime import datetime, timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``pveha explain``: say what a finding means, what to do about it, and how to accept it."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator
 from datetime import timedelta

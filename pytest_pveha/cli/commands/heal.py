@@ -1,7 +1,5 @@
 """``pveha heal``: undo the faults that a killed run left, and seal the tests that it had finished."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import signal

@@ -1,7 +1,5 @@
 """``pveha incident``: the outages in the nodes' journals. It only reads."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

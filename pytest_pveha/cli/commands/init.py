@@ -1,7 +1,5 @@
 """``pveha init``: describe a site in a new inventory, or show what has changed on it since."""
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``pveha judge``: judge a run again from its journal, and compare the result with the stored verdict."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from functools import partial

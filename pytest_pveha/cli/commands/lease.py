@@ -1,7 +1,5 @@
 """``pveha lease``: show which run holds the cluster, or break its lease."""
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``pveha list``: show the tests, the readiness checks, or the codes of findings."""
 
-from __future__ import annotations
-
 import argparse
 
 from pytest_pveha.cli.output import say

@@ -1,7 +1,5 @@
 """``pveha metrics``: write the state of all sites for Prometheus."""
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 

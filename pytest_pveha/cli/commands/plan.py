@@ -1,7 +1,5 @@
 """``pveha plan``: list what a run would break, by pytest's own selection, without breaking anything."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex

@@ -1,7 +1,5 @@
 """``pveha readiness``: the readiness tests of many sites at the same time."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """``pveha report``: create the reports of a run again, from its journal."""
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final

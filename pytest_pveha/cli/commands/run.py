@@ -1,7 +1,5 @@
 """``pveha run``: run the suites on a site, from any folder and without a pytest configuration."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex

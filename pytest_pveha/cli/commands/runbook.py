@@ -1,7 +1,5 @@
 """``pveha runbook``: write a draft of the site's runbook. It only reads the site."""
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``pveha schema``: print the JSON Schemas, for editors and for programs that read our files."""
 
-from __future__ import annotations
-
 import argparse
 import json
 

@@ -1,7 +1,5 @@
 """``pveha sim``: run a simulated site, or list the defects that can be planted in it and what they are made from."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import inspect
@@ -83,13 +81,14 @@ def _hooks() -> int:
     """Print each call that a planted defect can use, with its meaning."""
     from pytest_pveha.sim.defects import Site
     from pytest_pveha.sim.points import ANSWERS, EVENTS
+    from pytest_pveha.terms.signatures import signature
 
     meanings: dict[str, str] = {}
     for name, member in vars(Site).items():
         if isinstance(member, property):
             meanings[f"site.{name}"] = inspect.getdoc(member) or ""
         elif not name.startswith("_"):
-            _, *parameters = inspect.signature(member).parameters.values()
+            _, *parameters = signature(member).parameters.values()
             given = ", ".join(str(parameter).partition(":")[0] for parameter in parameters)
             meanings[f"site.{name}({given})"] = inspect.getdoc(member) or ""
     meanings |= _calls("on", EVENTS) | _calls("replace", ANSWERS, "answer")

@@ -1,7 +1,5 @@
 """``pveha simulate``: make a simulated copy of a described site, to rehearse a night with the site's own names."""
 
-from __future__ import annotations
-
 import argparse
 import os
 from pathlib import Path

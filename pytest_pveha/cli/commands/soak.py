@@ -1,7 +1,5 @@
 """``pveha soak``: repeat ordinary runs until the time is up, and summarize them."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import shlex

@@ -1,7 +1,5 @@
 """``pveha status``: the last results of all sites of an organisation."""
 
-from __future__ import annotations
-
 import argparse
 from datetime import datetime
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """``pveha stop``: ask the run on a site to heal its faults and end."""
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """``pveha timestamp``: let an authority confirm when a sealed run existed."""
 
-from __future__ import annotations
-
 import argparse
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``pveha update``: update node by node with the user's command, and prove each node before production returns."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -1,7 +1,5 @@
 """``pveha verify``: check who sealed a run or a record, that it is unchanged, and that its result follows."""
 
-from __future__ import annotations
-
 import argparse
 import re
 from pathlib import Path

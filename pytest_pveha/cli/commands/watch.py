@@ -1,7 +1,5 @@
 """``pveha watch``: measure the site during its own update. It injects nothing, and repairs nothing."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 from pathlib import Path

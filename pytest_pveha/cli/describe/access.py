@@ -1,7 +1,5 @@
 """How to reach a site, and the first look at it: its name, its nodes, their addresses, certificates and host keys."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Probes that ask the application behind a usual port. Each is tried from this machine before it is proposed."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Compare two descriptions of a site, and bring an inventory up to date without losing what people wrote into it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any

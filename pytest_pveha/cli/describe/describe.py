@@ -1,7 +1,5 @@
 """Describe a whole site."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A draft of an inventory: what was found on the site, and notes about what is guessed or missing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """Read and write the files of ``pveha init``: the inventory, and the record ``NAME.found.yml`` beside it."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Mapping

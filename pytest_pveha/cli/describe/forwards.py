@@ -1,7 +1,5 @@
 """Addresses inside of a site, and how this machine reaches them behind a port forwarder."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path

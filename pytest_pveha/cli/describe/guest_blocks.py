@@ -1,7 +1,5 @@
 """Describe the HA guests: their tiers, and how to see from outside that they answer."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping

@@ -5,8 +5,6 @@ The daily job renews an ACME certificate 30 days before its end, and a node's ow
 confirmed.
 """
 
-from __future__ import annotations
-
 import ssl
 import tempfile
 from dataclasses import dataclass

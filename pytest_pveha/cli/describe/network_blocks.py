@@ -1,7 +1,5 @@
 """Describe the networks, the quorum device and the BMCs."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

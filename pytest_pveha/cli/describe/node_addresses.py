@@ -3,8 +3,6 @@
 The cluster names a node by the address that its name resolves to there. On many sites that is a private network.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Propose test guests for a new inventory. An update of an existing one never adds them."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from pytest_pveha.cli.describe.draft import Draft

@@ -1,7 +1,5 @@
 """Ask the user for what can't be read from the site: the RTO, future VLANs, the layout, and who is responsible."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Find out how the power of a node without a BMC can be switched: propose what fits, and ask the user."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Mapping
 from functools import partial

@@ -4,8 +4,6 @@ They are comments, because only the user knows a service's address and may give 
 Source: ProxLB 1.1.11, models/tags.py.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

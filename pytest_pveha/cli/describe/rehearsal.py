@@ -1,7 +1,5 @@
 """Turn the inventory of a real site into that of a simulated copy, with the same names."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

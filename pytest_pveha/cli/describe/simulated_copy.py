@@ -1,7 +1,5 @@
 """What a simulated copy of the site needs besides the inventory: HA's rules, storages, links, and every guest."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Access to the site's API and nodes while ``pveha init`` reads it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Propose a standby's inventory if a storage has backups of guests that live elsewhere."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Describe Ceph, shared storages, backups and replication."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Write an inventory as YAML, with its notes: ``# guess: …`` behind a value, ``# missing: …`` below a block."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """How people start a lost node's guests elsewhere (pve-docs 9.2: pmxcfs.adoc, "Recovery"; pvesr.adoc)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Write the draft from the forecast, the inventory, and what runs have measured."""
 
-from __future__ import annotations
-
 import hashlib
 import math
 import re

@@ -3,8 +3,6 @@
 Sources: qmrestore(1), pct(1), and for the list of backups pve-storage 9.1.7, API2/Storage/Content.pm.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import count
 from shlex import join, quote

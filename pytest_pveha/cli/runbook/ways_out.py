@@ -11,8 +11,6 @@ The commands rest on these facts of pve-ha-manager 5.2:
   next_state_stopped and next_state_recovery).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from shlex import quote
 

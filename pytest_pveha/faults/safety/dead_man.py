@@ -5,8 +5,6 @@ any machine. /etc/pve can't hold it, because it is read-only without quorum. A d
 carries the run's tag, and nothing else is ever removed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Ask the interlock beforehand about many faults, with one look at the site."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from pytest_pveha.errors import SiteError

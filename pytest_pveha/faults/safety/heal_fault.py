@@ -1,7 +1,5 @@
 """Undo one fault, confirm the undo, and disarm the fault's dead-men. Tests and ``pveha heal`` both use this."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Keep the nodes' undo timers from firing while this process lives, by restarting them once a minute."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import suppress

@@ -5,8 +5,6 @@ and data would remain, and whether other work is under way. An unknown answer re
 ``objections/`` has one family of rules, and reads the facts that those rules need.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 

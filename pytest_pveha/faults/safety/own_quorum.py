@@ -1,7 +1,5 @@
 """End a cut if a node behind it gives itself quorum. Only that node's own corosync shows it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

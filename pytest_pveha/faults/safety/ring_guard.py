@@ -1,7 +1,5 @@
 """Record corosync's latency and token while a fault strains its network, and end the fault when the margin shrinks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace

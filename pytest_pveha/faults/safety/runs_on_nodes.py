@@ -1,7 +1,5 @@
 """Read the files that runs from any machine have left on the nodes, and ask such a run to stop."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass, field

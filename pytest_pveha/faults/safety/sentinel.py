@@ -1,7 +1,5 @@
 """End a fault at once if the site loses more than the fault was meant to take."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import product

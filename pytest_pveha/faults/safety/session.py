@@ -1,7 +1,5 @@
 """Run a fault: plan it on disk and on the nodes, arm the dead-men, inject, confirm the effect, heal, confirm that."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ leave out, without a word, what our token may not see (pve-storage 8.3.8 and 9.1
 Storage.pm's check_volume_access).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

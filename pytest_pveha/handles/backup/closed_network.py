@@ -13,8 +13,6 @@ drops what arrives on them (Linux, Documentation/networking/ip-sysctl.rst). The 
 so that they pass no frame at all, whatever else is plugged in. The copy still has a link, on which ``neighbour`` talks.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Iterator, Mapping

@@ -3,8 +3,6 @@
 Sources: qm.conf(5), pct.conf(5).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 

@@ -5,8 +5,6 @@ Only ``exclude`` keeps a guest out (pve-manager 9.2.11, VZDump.pm, get_included_
 job, so a node does it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pytest_pveha.clock import Deadline

@@ -1,7 +1,5 @@
 """How old the guests' backups may be, by the schedules of the cluster's backup jobs."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 from functools import cache, partial

@@ -1,7 +1,5 @@
 """Start and ask the program that talks to a copy in its closed network (``programs/neighbour.py``)."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from ipaddress import IPv4Address, ip_address

@@ -4,8 +4,6 @@ Shapes: proxmox-backup 3.2.4, pbs-api-types/src/datastore.rs (SnapshotListItem, 
 viewer of Proxmox Backup 4 has the same fields, and ``backend-type`` in a datastore's status.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ Sources: pve-container 6.0.7 (API2/LXC.pm, create_vm; LXC.pm, check_ct_modify_co
 check_vnet_access), pve-storage 8.3.8 (Storage.pm, check_volume_access).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final

@@ -11,8 +11,6 @@ destroy_vm; pve-container 6.1.10, destroy_lxc_container). A VM's restore ends wi
 volume with that number as ``unusedN``, whoever created it. So these entries are removed before the copy is destroyed.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Hyper-converged Ceph through PVE's REST API."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final

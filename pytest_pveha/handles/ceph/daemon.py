@@ -1,7 +1,5 @@
 """An OSD as a daemon on a node."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -3,8 +3,6 @@
 Shapes: ``ceph … -f json``, recorded on 16.2.15; Ceph's documentation (CRUSH Maps, Pools, Placement Groups).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from ipaddress import ip_address

@@ -7,8 +7,6 @@ of JSON to its log. It ends, and removes its image, when its lease file is gone 
 Proxmox VE takes only images named ``vm-N-…`` or ``base-N-…`` for volumes (pve-storage, RBDPlugin.pm, rbd_ls).
 """
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Without a quorum of mons, or with a dead mgr, ``ceph`` waits for ever. ``timeout
 process of ours hangs there.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pytest_pveha.clock import Deadline, seconds_left

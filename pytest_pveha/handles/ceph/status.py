@@ -1,7 +1,5 @@
 """The content of ``ceph status``, from REST or from the command."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

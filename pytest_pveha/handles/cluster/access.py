@@ -4,8 +4,6 @@ Source: pve-access-control 9.1.1 (RPCEnvironment.pm, AccessControl.pm). A role o
 above, so a path says nothing certain about those below it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from pytest_pveha.clock import Deadline

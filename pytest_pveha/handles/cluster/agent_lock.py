@@ -4,8 +4,6 @@ The lock is a folder, and its time of modification is its holder's last renewal 
 get_pve_lock). An expired one stays until somebody wants it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from pytest_pveha.errors import ProtocolError

@@ -1,7 +1,5 @@
 """The cluster through its REST API. This file sends the requests; its neighbours define and parse the replies."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace

@@ -4,8 +4,6 @@ If two nodes call ``mkdir`` for the same directory under /etc/pve at once, exact
 node can write there without quorum, so renewals may fail until the lease expires.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 from dataclasses import asdict, dataclass

@@ -5,8 +5,6 @@ for the sections of a guest's file; qemu-server, API2/Qemu.pm, update_vm_api, fo
 nothing); pve-http-server, AnyEvent.pm, log_request, for the access log; fstab(5); systemctl(1).
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ Sources: corosync-quorumtool(8), corosync-qdevice-tool(8); wording recorded on P
 3.1.10 (tools/corosync-cfgtool.c) and corosync-qdevice 3.0.4 (qdevices/qdevice-net-ipc-cmd.c) write it.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ No other module knows how to read a site without Proxmox. ``NoApi`` refuses all 
 corosync-cmapctl(8), cmap_keys(7), votequorum(5); wording seen of corosync 3.1.7.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any, ClassVar, Final

@@ -5,8 +5,6 @@ Rules/ResourceAffinity.pm, API2/HA/Rules.pm), and for the ``affinity`` of a node
 (www/manager6/ha/rules/NodeAffinityRuleEdit.js).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

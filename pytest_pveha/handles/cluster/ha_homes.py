@@ -1,7 +1,5 @@
 """Where HA's rules place a service: its homes if all nodes are online, and its places if some are not. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 
 from pytest_pveha.handles.cluster.cluster import Rules

@@ -1,7 +1,5 @@
 """The status of the HA manager (CRM), its services, and each node's local resource manager (LRM)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

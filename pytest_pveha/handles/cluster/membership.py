@@ -1,7 +1,5 @@
 """The cluster's members, quorum and corosync settings, as the API reports them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

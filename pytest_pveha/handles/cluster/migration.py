@@ -3,8 +3,6 @@
 Source: pve-cluster, SSHInfo.pm and pvecm.pm (mtunnel); the option ``migration`` of datacenter.cfg(5).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 

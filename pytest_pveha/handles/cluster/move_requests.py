@@ -4,8 +4,6 @@ The rebalancer's own moves are logged in the same words, after a line that annou
 Manager.pm: queue_resource_motion).
 """
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

@@ -5,8 +5,6 @@ tests). That ``enforce`` also refuses numbers outside of ``lower`` and ``upper``
 we prefer that range, and leave the refusal to Proxmox VE.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

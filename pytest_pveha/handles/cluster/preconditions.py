@@ -4,8 +4,6 @@ Sources: ``migrate_vm_precondition`` in qemu-server 8.4.10 and 9.2.6 (API2/Qemu.
 (API2/LXC.pm). The answer says nothing about CPUs, machine types or bridges.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Guests and nodes, as the API lists them."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 

@@ -3,8 +3,6 @@
 Sources: cmap_keys(7) and corosync.conf(5) of corosync 3.1; kronosnet 1.25, threads_heartbeat.c and threads_rx.c.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Mapping

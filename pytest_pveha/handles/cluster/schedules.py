@@ -5,8 +5,6 @@ most 100 runs, and a schedule may have half a million before it repeats. But a c
 of its days (proxmox-time, calendar_event.rs), so its days and its times are asked for separately.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable

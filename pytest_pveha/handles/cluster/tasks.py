@@ -1,7 +1,5 @@
 """Tasks and backup jobs, as the API lists them."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from datetime import UTC, datetime

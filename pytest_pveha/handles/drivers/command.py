@@ -1,7 +1,5 @@
 """PDUs that commands of the user's switch."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

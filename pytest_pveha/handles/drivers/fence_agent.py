@@ -5,8 +5,6 @@ Started without arguments, an agent reads ``name=value`` lines from its standard
 Source: ClusterLabs/fence-agents 4.12.1, lib/fencing.py.py, ``_parse_input_stdin`` and ``fence_action``.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Callable, Iterator, Mapping, Sequence

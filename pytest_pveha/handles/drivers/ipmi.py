@@ -1,7 +1,5 @@
 """BMCs that speak IPMI 2.0 over LAN."""
 
-from __future__ import annotations
-
 from typing import Annotated, ClassVar, Literal
 
 from pydantic import Field

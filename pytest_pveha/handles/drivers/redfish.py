@@ -1,7 +1,5 @@
 """BMCs that speak Redfish."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import ClassVar, Literal, Self
 

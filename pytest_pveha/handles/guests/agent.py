@@ -9,8 +9,6 @@ pve-container 6.1.10 (src/PVE/CLI/pct.pm, exec), lxc-attach(1). On Windows the a
 program in PATH without a shell, and tells host name and time itself (QEMU's qga/commands.c and commands-win32.c).
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A guest's application as its users reach it: a web page, a client program, or a host that answers pings."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import threading

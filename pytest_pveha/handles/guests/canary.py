@@ -16,8 +16,6 @@ that, the next start there or ``pveha heal`` removes the folder.
 Our own test guests have Perl. There ``programs/ledger.pl`` writes and reads the same ledger, and starts no programs.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Tell a client program that couldn't ask from one that has asked in vain. Only the second has seen an outage."""
 
-from __future__ import annotations
-
 import re
 import signal
 from collections.abc import Sequence

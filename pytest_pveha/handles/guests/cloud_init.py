@@ -5,8 +5,6 @@ Proxmox writes a new value into the configuration at once, and keeps the one in 
 (qemu-server 9.2.6: QemuServer.pm, vmconfig_hotplug_pending and vm_start_nolock; API2/Qemu.pm, cloudinit_pending).
 """
 
-from __future__ import annotations
-
 import re
 
 from pytest_pveha.handles.guests import guest_volumes

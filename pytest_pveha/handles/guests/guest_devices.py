@@ -1,7 +1,5 @@
 """Disks, media, devices and bridges in a guest's configuration: qm.conf(5), pct.conf(5)."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable, Iterator, Mapping

@@ -4,8 +4,6 @@ Sources: qemu-server 9.2.6 (QemuServer.pm, config_to_command; Memory.pm; RNG.pm)
 the permitted ``lxc`` keys), lxc.container.conf(5), qemu(1).
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterable, Iterator, Mapping

@@ -4,8 +4,6 @@ Sources: qemu-server (``/run/qemu-server/ID.pid``, cards ``tapIDiN``), pve-conta
 ip(8) with -o.
 """
 
-from __future__ import annotations
-
 import re
 
 from pytest_pveha.clock import Deadline

@@ -4,8 +4,6 @@ Sources: the kernel's Documentation/networking/proc_net_tcp.rst and ip-sysctl.rs
 ``netstat`` and ``netsh`` print, so only digits and addresses are read from them.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 Sources: sha256sum(1), systemctl(1). Windows translates what ``certutil`` prints, so only digits are read from it.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

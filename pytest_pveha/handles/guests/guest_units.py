@@ -4,8 +4,6 @@ Sources: systemctl(1), org.freedesktop.systemd1(5), and the replies in tests/uni
 Microsoft's manual of the class Win32_Service; that part has never run on real software.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Sources: qm.conf(5), pct.conf(5); qemu-server 9.2.6, QemuServer.pm (foreach_volid): these are what a migration moves.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """QEMU's machine types, such as ``pc-q35-9.2+pve1``. Source: qemu-server 9.2.6, QemuServer/Machine.pm."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pytest_pveha.terms.versions import version_numbers

@@ -8,8 +8,6 @@ A container's unit ends successfully unless its lxc-start is killed. It also doe
 with LXC 5.0.2). The kernel logs that if it did so for lack of memory; a person's signal can't be told from a power-off.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """What the QEMU of a VM counts, in the VM's full status. Source: qemu-server, QemuServer.pm, vmstatus."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from pytest_pveha.handles.json_reply import JsonObject

@@ -6,8 +6,6 @@ ip(8) of iproute2 with -j -d (linkinfo). IEEE 802.1AX, 6.4.4: a partner times ou
 read.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

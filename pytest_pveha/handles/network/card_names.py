@@ -16,8 +16,6 @@ Sources: systemd 257, udev/net/link-config.c, 80-net-setup-link.rules and 99-def
 9.2, pve_network_interface_pinning.pm.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Collection, Iterator, Mapping

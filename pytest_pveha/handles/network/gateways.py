@@ -1,7 +1,5 @@
 """The next hop of a node's packets, by ``ip -j route get`` (ip-route(8); checked with iproute2 6.1)."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from ipaddress import ip_address

@@ -4,8 +4,6 @@ Sources: interfaces(5) and ifupdown/networkinterfaces.py of ifupdown2 3.0; PVE A
 Configuration" and "Open vSwitch".
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ ping runs in the C locale; its wording: iputils 20240905 and 20221126 (Debian 13
 cmap_keys(7); a link's latency there is the round trip in microseconds.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Source: lldpcli(8), format ``keyvalue``.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """How fast a node's NICs are, and how much they have received: sysfs-class-net, ip-link(8) and tc-tbf(8)."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

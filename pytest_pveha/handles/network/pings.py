@@ -1,7 +1,5 @@
 """Lets a node ping many addresses with one command, by ``programs/pings.py``."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Start a TCP connection without waiting for it, to probe whether a host answers."""
 
-from __future__ import annotations
-
 import errno
 import socket
 

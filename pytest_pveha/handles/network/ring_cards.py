@@ -1,7 +1,5 @@
 """Which NICs and bonds a node's addresses, bridges and routes go over, by ``ip -j -d addr show`` (ip-address(8))."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Mapping

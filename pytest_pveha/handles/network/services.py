@@ -4,8 +4,6 @@ Sources: resolv.conf(5); chronyc(1) (``-c``: mode, state, address, …); timedat
 qm.conf(5); the REST schema of PVE 9 (``…/agent/network-get-interfaces``, ``…/lxc/{vmid}/interfaces``).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress

@@ -7,8 +7,6 @@ zfs-import-scan.service, and pve-storage 9, ZFSPoolPlugin.pm and API2/Disks/ZFS.
 proxmox-kernel-helper, proxmox-boot/functions: pinned kernels.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from typing import Any

@@ -1,7 +1,5 @@
 """Both clocks of a node, read with one command."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """A node's own files, as far as we create any there. They are written whole, and synced before they are needed."""
 
-from __future__ import annotations
-
 import re
 from typing import Protocol
 

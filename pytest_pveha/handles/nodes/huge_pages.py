@@ -3,8 +3,6 @@
 Sources: Linux, Documentation/admin-guide/mm/hugetlbpage.rst; qemu-server 9.2.6, QemuServer/Memory.pm.
 """
 
-from __future__ import annotations
-
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.guests.guest_paths import exists

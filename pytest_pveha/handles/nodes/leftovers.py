@@ -3,8 +3,6 @@
 Only things with our tag are ever removed.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable, Mapping

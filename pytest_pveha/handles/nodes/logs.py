@@ -6,8 +6,6 @@ still reads; of a damaged one it reads what it can (seen with systemd 252). With
 only (Storage=auto).
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

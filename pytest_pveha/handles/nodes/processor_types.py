@@ -5,8 +5,6 @@ those that KVM emulates, or that the kernel doesn't show, are left out. Sources:
 and for newer types target/i386/cpu.c of a later version.
 """
 
-from __future__ import annotations
-
 import re
 
 _V2 = frozenset({"pni", "ssse3", "sse4_1", "sse4_2", "popcnt"})

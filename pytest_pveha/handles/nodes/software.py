@@ -4,8 +4,6 @@ And which programs a node lacks.
 The paths are those of the kernel's DMI and watchdog classes (Documentation/ABI/testing/sysfs-class-watchdog).
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection

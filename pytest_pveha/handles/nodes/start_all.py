@@ -4,8 +4,6 @@ That starts every such guest with ``onboot``, whether or not it ran before (pve-
 service logs its tasks under its own name, which tells them from those of people (recorded on PVE 9.2).
 """
 
-from __future__ import annotations
-
 import re
 from typing import Literal
 

@@ -1,7 +1,5 @@
 """The state of a node's whole system according to systemd: booting, running, or shutting down."""
 
-from __future__ import annotations
-
 import re
 
 from pytest_pveha.clock import Deadline

@@ -1,7 +1,5 @@
 """A node's systemd: its services, and timers that heal a fault if no run does."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

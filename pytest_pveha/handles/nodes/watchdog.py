@@ -1,7 +1,5 @@
 """A node's watchdog, and its kernel's reaction to a panic. Only read, never changed."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ Proxmox VE counts it as used, because it isn't part of MemAvailable (pve-common 
 Without ``zfs_arc_max``, it fills half of the memory, or nearly all since OpenZFS 2.3. It shrinks down to ``c_min``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from typing import Final

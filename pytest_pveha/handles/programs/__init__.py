@@ -3,12 +3,9 @@
 A long one imports its parts from this folder, and ``joined`` puts their text in place of those imports.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 
-_FUTURE = "from __future__ import annotations\n"
 _IMPORT_OF_PART = re.compile(rf"^from {__name__}\.(\w+) import (?:\([^)]*\)|.*)\n", re.MULTILINE)
 
 
@@ -25,6 +22,6 @@ def joined(name: str) -> str:
         if found[1] in included:
             return ""
         included.add(found[1])
-        return _IMPORT_OF_PART.sub(part, text(f"{found[1]}.py").replace(_FUTURE, ""))
+        return _IMPORT_OF_PART.sub(part, text(f"{found[1]}.py"))
 
     return _IMPORT_OF_PART.sub(part, text(name))

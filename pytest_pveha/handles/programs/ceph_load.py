@@ -1,8 +1,6 @@
 # pveha-ceph-load 1
 """Write to a scratch RBD image, and time each write: python3 - check|start|read JOB."""
 
-from __future__ import annotations
-
 import collections
 import json
 import os

@@ -8,8 +8,6 @@ after ``seconds`` at the latest. It sends nothing, stores no frame and writes no
 object. Both jobs need the same ``name``.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -14,8 +14,6 @@ has it. That of ``report`` has the ``ports`` to try from now on; none means all.
 a request, and count only if data comes back. No port is tried before the first report.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

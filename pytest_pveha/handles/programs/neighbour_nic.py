@@ -1,7 +1,5 @@
 """A part of ``neighbour.py``: talk to one NIC of the copy."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import socket

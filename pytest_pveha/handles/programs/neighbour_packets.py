@@ -1,7 +1,5 @@
 """A part of ``neighbour.py``: build and read IP packets."""
 
-from __future__ import annotations
-
 import struct
 import zlib
 from typing import NamedTuple

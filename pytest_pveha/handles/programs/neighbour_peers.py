@@ -4,8 +4,6 @@ The program of a copy that may open connections connects to its peer's program. 
 nothing else does.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

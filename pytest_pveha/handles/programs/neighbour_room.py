@@ -5,8 +5,6 @@ next_state_recovery). The guests' control groups are those of QemuServer/CGroup.
 (pve-container 6.1.10).
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import subprocess

@@ -7,8 +7,6 @@ the address from which the node has sent if a reply came, and otherwise nothing.
 Sources: RFC 792, RFC 1071, RFC 4443; raw(7).
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

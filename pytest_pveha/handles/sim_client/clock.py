@@ -4,8 +4,6 @@ Each waiting thread is a participant with its own connection (``sim/scheduler.py
 still while a participant runs, so ``now`` is the moment of the last grant.
 """
 
-from __future__ import annotations
-
 import contextlib
 import marshal
 import os

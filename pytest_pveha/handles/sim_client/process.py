@@ -4,8 +4,6 @@ The site is a process of its own. Runs reach it like a real one and import nothi
 determines its runtime directory, so ``pveha heal`` and the next run find the site that a killed run left.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

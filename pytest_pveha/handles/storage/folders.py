@@ -3,8 +3,6 @@
 Sources: findmnt(8); the forms of a mount's source in nfs(5), mount.cifs(8), mount.ceph(8) and mount.glusterfs(8).
 """
 
-from __future__ import annotations
-
 import json
 import posixpath
 import re

@@ -4,8 +4,6 @@ Sources: multipath-tools 0.9.4 to 0.14 (libmultipath/print.c; structs_vec.c, ent
 (usr/session_info.c); lsblk(8); pvs(8). tests/daemons has real replies.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -4,8 +4,6 @@ Each controller has a folder in sysfs. Its folder ``nvme0c1n2`` is a path of the
 of Proxmox VE 9.3, NVMeOF.pm and its tests.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterator

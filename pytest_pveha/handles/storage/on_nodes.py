@@ -1,7 +1,5 @@
 """Find the shared storages, other than Ceph, whose data is on the cluster's own nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from pathlib import PurePosixPath
 

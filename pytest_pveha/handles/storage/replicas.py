@@ -1,7 +1,5 @@
 """Replicated guests before a fault: their nodes, replication jobs, and the clock that dates the jobs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from shlex import join

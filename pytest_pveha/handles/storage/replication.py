@@ -4,8 +4,6 @@ Each node only knows its own syncs, so after a failover the new node reports non
 ReplicationState.pm). The snapshots on a node show which copies it really has.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ one elsewhere leaves that device, and a new volume with the same name can't be a
 the group's metadata without Proxmox's cluster lock. Deactivating changes only the node, and fails for a volume in use.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final
 

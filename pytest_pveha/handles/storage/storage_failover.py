@@ -1,7 +1,5 @@
 """Who makes a storage's controller or server fail over: the site's own commands, or an operator."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The site's own command that says whether a storage's copies are in sync: DRBD, StarWind, a vendor's plugin."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Only ``served`` works out what else a storage's fault takes away. Faults, interlock, plan and audits use its result.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

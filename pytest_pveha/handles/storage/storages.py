@@ -4,8 +4,6 @@ The kernel itself tells what it does with a silent server (/proc/mounts, /sys/cl
 an iSCSI record only applies from the next login on (iscsiadm(8), -o update).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress

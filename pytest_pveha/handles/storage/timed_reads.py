@@ -5,8 +5,6 @@ processes end when their log is deleted, and otherwise delete it themselves at t
 Method: contributing/judging.md, "Storage paths".
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Sequence

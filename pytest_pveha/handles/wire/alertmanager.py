@@ -4,8 +4,6 @@
 api/v2/openapi.yaml; a reply of 0.25.0 is in tests/daemons/recorded).
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """What a BMC says, whatever the protocol."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Literal
 

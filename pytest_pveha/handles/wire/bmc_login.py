@@ -4,8 +4,6 @@ Thresholds of three to five are common (AccountService, AccountLockoutThreshold:
 c094c9e6, tests/mockups).
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import threading

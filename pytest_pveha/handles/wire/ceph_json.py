@@ -1,7 +1,5 @@
 """Ceph's JSON. Its floats may be a bare ``inf`` or ``nan``, as in ``read_balance`` of Ceph 18.2.0 to 18.2.4."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """How an unknown server identifies itself: its TLS certificate, its SSH host key. It gets no secret."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import socket

@@ -3,8 +3,6 @@
 A run sends tens of thousands of small requests, and requests with urllib3 would need three times the CPU for them.
 """
 
-from __future__ import annotations
-
 import select
 import weakref
 import zlib

@@ -4,8 +4,6 @@ Libraries make the requests. This module decides where they connect, which certi
 and that they follow no redirect.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable, Iterator
 from functools import partial

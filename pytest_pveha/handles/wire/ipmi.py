@@ -4,8 +4,6 @@ pyghmi holds the session in a helper process (``ipmi_child``). ``clock.guard`` b
 helper close the session and end. ipmitool carries the commands if pyghmi has no cipher suite in common with the BMC.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import errno

@@ -15,8 +15,6 @@ This uses pyghmi's session layer directly: its Command class adds vendor handler
 take three times as long to start.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

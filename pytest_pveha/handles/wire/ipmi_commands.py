@@ -1,7 +1,5 @@
 """IPMI commands that read facts about a BMC and its machine, for both pyghmi and ipmitool."""
 
-from __future__ import annotations
-
 from typing import Protocol
 from uuid import UUID
 

@@ -4,8 +4,6 @@ Source: IPMI 2.0 rev. 1.1, §31.6 (Get SEL Entry), table 32-1 (the record), §37
 table 42-3 (sensor types).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ ipmitool's exit status says only that it failed. It gives the cause of a failed 
 refused cipher suite (tried with 1.8.19; lib and src/plugins/lanplus/lanplus.c of 1.8.17 to 1.8.19 have the same words).
 """
 
-from __future__ import annotations
-
 import re
 from typing import Literal
 

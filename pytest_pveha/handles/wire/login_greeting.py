@@ -4,8 +4,6 @@ bash reads ~/.bashrc also for a command that sshd runs (bash(1), INVOCATION), so
 streams. So each command begins by printing a mark on both, and everything before the mark is dropped.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 

@@ -4,8 +4,6 @@ No other module asks a name server. A look-up that hangs delays callers no longe
 used when it comes. Results are kept for good: the name server may be a guest of the cluster that is being broken.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import threading

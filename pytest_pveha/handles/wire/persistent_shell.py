@@ -4,8 +4,6 @@ A session for each command takes twice as long: channel, start and end each need
 something gets its own session all the same: its channel proves that the connection works before anything is sent.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 import select

@@ -1,7 +1,5 @@
 """An echo request to a host, sent by the system's ``ping``: that program may do so for every user."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 

@@ -4,8 +4,6 @@ They run only commands that read. Unlike ``Ssh`` they need no inventory: whateve
 configuration, an agent, a jump host, a password) works here, and ssh itself asks about an unknown host key.
 """
 
-from __future__ import annotations
-
 import os
 import pwd
 import select

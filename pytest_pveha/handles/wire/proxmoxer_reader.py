@@ -1,7 +1,5 @@
 """proxmoxer's own interface on our API client, for reading: ``api.nodes("pve1").status.get()``."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from http import HTTPStatus
 from types import SimpleNamespace

@@ -4,8 +4,6 @@ Reads go to the endpoint that answered last, and to the next one if it is gone o
 are sent at most once: each opens its own connection, and may choose another endpoint only until it has one.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import threading

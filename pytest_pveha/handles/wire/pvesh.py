@@ -3,8 +3,6 @@
 Source: pve-manager 9.2, PVE/CLI/pvesh.pm.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

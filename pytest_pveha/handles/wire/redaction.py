@@ -4,8 +4,6 @@ The libraries log requests: proxmoxer writes form fields in clear at INFO. A fil
 passed to :func:`hide`, and anything that looks like a credential. It doesn't change levels and handlers.
 """
 
-from __future__ import annotations
-
 import base64
 import logging
 import re

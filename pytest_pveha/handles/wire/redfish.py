@@ -8,8 +8,6 @@ commands, and sleeps by itself; ``_Once`` prevents both.
 Source: DSP0266 (the protocol), DSP2046 (ComputerSystem, Manager, LogEntry, AccountService).
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Limit each request of a call to a BMC. One call may need twenty, and some BMCs take seconds for each."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 

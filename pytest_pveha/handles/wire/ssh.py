@@ -4,8 +4,6 @@ Nothing runs twice: a command is sent at most once. If the link dies after that,
 sshd doesn't end a command whose client is gone, so a command that changes nothing runs under timeout(1).
 """
 
-from __future__ import annotations
-
 import base64
 import codecs
 import contextlib

@@ -1,7 +1,5 @@
 """The output of a command on another machine, up to a limit."""
 
-from __future__ import annotations
-
 from pytest_pveha.errors import ProtocolError
 
 LARGEST_OUTPUT = 64 * 1024 * 1024

@@ -1,7 +1,5 @@
 """TCP connections that another thread can break, so that a deadline ends a blocked call at once."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import socket

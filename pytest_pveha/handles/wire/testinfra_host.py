@@ -5,8 +5,6 @@ run a command twice. This one never repeats a command that was sent: testinfra d
 read, and ``host.run`` takes any.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, NoReturn
 

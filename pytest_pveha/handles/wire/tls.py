@@ -1,7 +1,5 @@
 """How we know that a server is the site's: by a CA file or by its certificate's fingerprint. One is required."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

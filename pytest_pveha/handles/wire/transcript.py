@@ -4,8 +4,6 @@ A call goes to Python's logging, to the run's list of changes, and to the full t
 The two files don't depend on log levels, so no setting of pytest can make them miss a call.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager

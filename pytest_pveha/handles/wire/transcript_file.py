@@ -1,7 +1,5 @@
 """The file with the full transcript. The environment names it, so pytest and the supervisor write to it too."""
 
-from __future__ import annotations
-
 import errno
 import os
 import traceback

@@ -4,8 +4,6 @@
 place. These rules blank too much rather than too little, so no code may parse their result.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

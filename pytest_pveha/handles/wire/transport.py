@@ -4,8 +4,6 @@ The project's own tests play site and run in one thread, where a request is a fu
 change of endpoints stay in the clients, above these seams.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 import threading

@@ -1,7 +1,5 @@
 """A web page as any visitor gets it: status, content and certificate."""
 
-from __future__ import annotations
-
 import ssl
 from contextlib import closing
 from dataclasses import dataclass

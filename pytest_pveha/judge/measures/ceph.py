@@ -5,8 +5,6 @@ This goes by the states of placement groups, not by Ceph's health. Method: contr
 A *spell* is a time in which a value lasted; ``surely`` and ``possibly`` are its shortest and its longest span.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, Protocol

@@ -1,7 +1,5 @@
 """The measure ``downtime``: the total length of a guest's outages during a test. Method: contributing/judging.md."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final

@@ -3,8 +3,6 @@
 A *streak* (``Samples``) is a series of equal answers of one probe. Method: contributing/judging.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise

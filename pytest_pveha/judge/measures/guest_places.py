@@ -6,8 +6,6 @@ The observation ``service/SID`` is the guest's HA state and node, such as ``star
 between ``low`` and ``high`` (mono ns).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
 

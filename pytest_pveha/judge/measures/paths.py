@@ -1,7 +1,5 @@
 """The fence paths of a site, from each node to every other node's BMC. All of them must have been asked."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import product

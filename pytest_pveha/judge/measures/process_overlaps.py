@@ -3,8 +3,6 @@
 Method: contributing/judging.md, "The two sides of a cut".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from functools import partial
 from itertools import combinations, product

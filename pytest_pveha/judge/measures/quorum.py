@@ -3,8 +3,6 @@
 Method: contributing/judging.md, "The two sides of a cut".
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace

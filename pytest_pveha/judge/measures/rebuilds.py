@@ -3,8 +3,6 @@
 Method: contributing/judging.md, "Ceph's rebuild".
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -5,8 +5,6 @@ Method: contributing/judging.md, "Deaths" and "The two sides of a cut".
 ``test.told(NAME)`` returns the observed changes of a value, each between ``low`` and ``high`` (mono ns).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain

@@ -1,7 +1,5 @@
 """How long a restore took until each mark, and how old the backup was."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, Protocol

@@ -3,8 +3,6 @@
 Method: contributing/judging.md, "Corosync's margin".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

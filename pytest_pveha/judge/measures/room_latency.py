@@ -5,8 +5,6 @@ Method: contributing/judging.md, "The ways between rooms".
 A *way* leads from a node to another machine, and an *echo* is a ping over it.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import pairwise

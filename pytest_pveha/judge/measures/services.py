@@ -5,8 +5,6 @@ Method: contributing/judging.md, "Services".
 ``fault.before`` is when a fault's injection began.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """What a shutdown policy other than ``migrate`` costs when a node reboots."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

@@ -3,8 +3,6 @@
 Method: contributing/judging.md, "Answers". A missing answer is an outage, and is judged as one.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace

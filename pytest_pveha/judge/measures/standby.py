@@ -6,8 +6,6 @@ A *turn* is one guest's step in the runbook: it ``began``, the guest's process `
 guest was ``back`` when its checks had passed (mono ns). A *mark* is a condition that the test waited for.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any

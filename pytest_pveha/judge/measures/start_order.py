@@ -3,8 +3,6 @@
 Method: contributing/judging.md, "Time to recover". Source: pve-ha-manager LRM.pm, max_workers of datacenter.cfg(5).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """The steps of a runbook that people confirmed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any

@@ -3,8 +3,6 @@
 Method: contributing/judging.md, "Replicas" and "Storage paths".
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable, Mapping, Sequence

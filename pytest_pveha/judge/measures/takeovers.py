@@ -3,8 +3,6 @@
 Method: contributing/judging.md, "Deaths" and "The two sides of a cut".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, Protocol
 

@@ -1,7 +1,5 @@
 """What an event was expected to show about one topic, such as Ceph. Only tests about that topic judge it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from itertools import chain

@@ -6,8 +6,6 @@ between two moments of our clock, which relates the two. A *life*, or incarnatio
 further our clock advanced than the guest's: positive if the guest was frozen, and negative if its clock jumped ahead.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -5,8 +5,6 @@ A rule is one file here with one function that has the decorator ``rule``. They 
 Method: contributing/judging.md, "Rules for every test".
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from importlib import import_module
 from pkgutil import iter_modules

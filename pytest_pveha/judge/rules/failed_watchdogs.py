@@ -1,7 +1,5 @@
 """A node that its watchdog should have reset, and didn't, fails the test even if nothing else went wrong."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pytest_pveha.judge.records import TestFacts

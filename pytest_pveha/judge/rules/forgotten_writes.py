@@ -1,7 +1,5 @@
 """No durable write is lost."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pytest_pveha.judge import scene

@@ -1,7 +1,5 @@
 """No audit finds harm."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pytest_pveha.errors import Inconclusive

@@ -3,8 +3,6 @@
 Such a guest is a *bystander*. ``fault.hung`` names the nodes and guests that a fault may hold up while they run on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final

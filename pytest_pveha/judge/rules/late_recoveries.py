@@ -1,7 +1,5 @@
 """Each HA guest is back within its RTO."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Each node is back in time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pytest_pveha.errors import Inconclusive

@@ -1,7 +1,5 @@
 """Each service of the inventory is back within its RTO."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final

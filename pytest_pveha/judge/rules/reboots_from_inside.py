@@ -1,7 +1,5 @@
 """A bystander that reboots from inside is reported."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pytest_pveha.judge import guest_history as history

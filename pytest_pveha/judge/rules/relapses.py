@@ -1,7 +1,5 @@
 """Nothing fails again after its recovery."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

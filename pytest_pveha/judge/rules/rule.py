@@ -1,7 +1,5 @@
 """What a rule for every test is, and how it registers itself."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """How a VM fails inside a QEMU that runs on. That is a relapse, or harm to a bystander."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pytest_pveha.judge import guest_history as history

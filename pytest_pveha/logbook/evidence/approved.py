@@ -1,7 +1,5 @@
 """Checks a run's second signature: it must be under the plan that armed the run, by the approver that the run names."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tells whether a list of keys came with the evidence. Whoever can change the evidence can change that list too."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

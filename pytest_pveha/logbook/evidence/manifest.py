@@ -4,8 +4,6 @@ It doesn't list the files that are written after it: itself, its signature with 
 with the authority's certificates.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

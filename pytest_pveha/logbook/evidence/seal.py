@@ -1,7 +1,5 @@
 """Seals a run folder, so that every later change to it can be seen."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pytest_pveha.errors import EvidenceError

@@ -4,8 +4,6 @@ This module adds a stricter check of the signature's form, keys in PEM, and the 
 OpenSSH PROTOCOL.sshsig and PROTOCOL.key; ssh-keygen(1), ALLOWED SIGNERS.
 """
 
-from __future__ import annotations
-
 import base64
 import fnmatch
 import hashlib

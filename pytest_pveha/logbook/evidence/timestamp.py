@@ -1,7 +1,5 @@
 """Trusted timestamps of a run's MANIFEST (RFC 3161): requested over HTTP, made and checked with ``openssl ts``."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

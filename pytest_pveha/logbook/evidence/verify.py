@@ -1,7 +1,5 @@
 """Verifies a run folder: its files are as sealed, the signer is known, and the journal gives the verdict."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor

@@ -3,8 +3,6 @@
 Such a run counts as far as it was sealed. The appended lines prove nothing, and no verdict uses them.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass
 from pathlib import Path

@@ -4,8 +4,6 @@ An audit is a function with the decorator ``invariant`` in any file here. Those 
 ``scenario/audits.py``. They may import what ``observe`` may.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from importlib import import_module

@@ -1,7 +1,5 @@
 """The site is set and configured as it was found."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from pytest_pveha.errors import CantTell, NotMet

@@ -1,7 +1,5 @@
 """Each guest runs once, and HA has it as it is configured."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pytest_pveha.observe.answer import Answer, unless, yes

@@ -1,7 +1,5 @@
 """The nodes' journals have no bad news."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pytest_pveha.errors import SiteError

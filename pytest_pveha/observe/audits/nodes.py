@@ -1,7 +1,5 @@
 """The cluster is whole, and no node was reset without a cause."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pytest_pveha.observe.answer import Answer, unless, yes

@@ -1,7 +1,5 @@
 """The test that audits are about. It reads each node once for all of them."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass, field

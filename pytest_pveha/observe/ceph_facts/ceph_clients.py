@@ -1,7 +1,5 @@
 """Which guests depend on Ceph, and over which network."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import PurePosixPath
 

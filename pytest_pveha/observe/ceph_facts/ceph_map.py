@@ -7,8 +7,6 @@ an OSD has gone or returned, all groups are called active+clean for some more se
 documentation, "Configuring Monitor/OSD Interaction" and "ceph-mgr administrator's guide", and its own options' help.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """What is remembered of Ceph from one question to the next."""
 
-from __future__ import annotations
-
 from pytest_pveha.clock import SECOND
 
 

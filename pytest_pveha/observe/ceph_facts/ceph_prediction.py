@@ -6,8 +6,6 @@ whole again only where the CRUSH rule has a place for every copy. Source: Ceph's
 CRUSH Maps, Monitor Config Reference.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -6,8 +6,6 @@ only if the links that the routes use now, or the cables that the spanning tree 
 Broadcast bonds forward nothing: there the two nodes don't reach each other at all, and Ceph depends on the others.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field

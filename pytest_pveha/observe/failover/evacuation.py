@@ -1,7 +1,5 @@
 """Where a node's guests can go before it is broken on purpose, and which of them must stop for that. Pure."""
 
-from __future__ import annotations
-
 from collections import ChainMap
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace

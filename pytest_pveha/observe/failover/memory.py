@@ -3,8 +3,6 @@
 HA recovers a guest on a node whether or not it fits there (pve-ha-manager 5.2, Manager.pm, select_service_node).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ What Proxmox refuses is from qemu-server 8.4.10 and 9.2.6 (QemuMigrate.pm: prepa
 pve-container 6.1.10 (LXC/Migrate.pm). The rules are listed in contributing/planning.md.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Protocol

@@ -1,7 +1,5 @@
 """What becomes of each guest if nodes are lost: its possible nodes, its fate, and whether that is certain. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property

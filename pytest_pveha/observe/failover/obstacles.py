@@ -4,8 +4,6 @@ HA checks none of this before it moves a guest's configuration there (pve-ha-man
 next_state_recovery). The guest then ends in state ``error``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal

@@ -6,8 +6,6 @@ scheduler's favourite gets it, whether or not it has the memory. Source: pve-ha-
 next_state_recovery, select_service_node) and Rules/ResourceAffinity.pm.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

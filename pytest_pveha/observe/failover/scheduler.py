@@ -4,8 +4,6 @@ Sources: pve-ha-manager 5.2.0 (Usage/Basic.pm, Static.pm, Dynamic.pm); proxmox-r
 topsis.rs, node.rs).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass

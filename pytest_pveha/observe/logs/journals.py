@@ -1,7 +1,5 @@
 """The nodes' journals during one test, each read from a line that we wrote there before the first fault."""
 
-from __future__ import annotations
-
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.node import ClockOffset, JournalLine, Node

@@ -1,7 +1,5 @@
 """Bad news in the nodes' journals: lines about harm, about how close it came, or that it is to come."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence

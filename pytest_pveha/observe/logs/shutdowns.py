@@ -1,7 +1,5 @@
 """How a node's earlier boot ended, by the last lines of its journal."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Which production guests have an IP address."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from functools import cached_property

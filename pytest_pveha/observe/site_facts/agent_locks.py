@@ -8,8 +8,6 @@ pmxcfs starts or fetches the cluster's data, as after a cut (pve-cluster 9.1.6, 
 memdb_lock_expired and memdb_update_locks).
 """
 
-from __future__ import annotations
-
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.cluster.agent_lock import read_agent_lock
 from pytest_pveha.handles.cluster.cluster import Manager

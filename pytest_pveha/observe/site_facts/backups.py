@@ -1,7 +1,5 @@
 """The guests' newest backups, on whichever storage they are."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial

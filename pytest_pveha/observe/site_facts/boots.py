@@ -4,8 +4,6 @@ A gap lasts from one boot's last line to the next boot's first. It is never shor
 the time without power, and the lines that a reset lost. So the shortest gap is the best measure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The cluster as the model of a failover and the forecast need it. Each part is read once, at first use."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ session. For each node that it did not answer, one more may ask it at once: else
 minutes.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Guest numbers that own nothing, for restored copies and test guests."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from itertools import chain
 

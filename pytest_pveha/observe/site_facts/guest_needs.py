@@ -1,8 +1,6 @@
 """What a guest needs on a node besides its disks: connected bridges, processors, machine types, mapped devices, its
 hook script, files for cloud-init, and every path of the node that its settings name."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from typing import Any, NamedTuple, cast

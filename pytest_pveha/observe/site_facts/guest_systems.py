@@ -1,7 +1,5 @@
 """What the configuration tells about the systems inside guests."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 

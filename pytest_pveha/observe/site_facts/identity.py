@@ -6,8 +6,6 @@ One match is enough, one contradiction refuses, and what two nodes have in commo
 The identity of this machine is needed for the interlock: it must not go down with what it breaks.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress

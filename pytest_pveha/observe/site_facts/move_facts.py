@@ -1,7 +1,5 @@
 """Ask the site for the facts from which ``failover.mobility`` decides."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 

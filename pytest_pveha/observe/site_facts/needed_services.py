@@ -1,7 +1,5 @@
 """The servers and routers that the nodes and the runner depend on."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass

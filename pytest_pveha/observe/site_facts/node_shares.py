@@ -4,8 +4,6 @@ A server counts only if its address stays with that node. A floating address, as
 interface, moves to another node. Ceph, GlusterFS and DRBD keep copies on several nodes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field

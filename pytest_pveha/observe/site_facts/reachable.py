@@ -1,7 +1,5 @@
 """Ask whether a node responds, or anything at several addresses."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Iterable, Sequence

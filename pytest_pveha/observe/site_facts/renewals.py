@@ -1,7 +1,5 @@
 """What somebody must renew to keep an unattended job working: token, standing consent and pinned certificates."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta

@@ -3,8 +3,6 @@
 All nodes measure at the same time, each one machine after the other, so that each way carries few packets.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

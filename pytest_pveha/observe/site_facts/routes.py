@@ -5,8 +5,6 @@ exception, because otherwise no guest could come home after a failover while one
 nothing may use two nodes of the same release whose versions differ, as long as both have what it found on them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

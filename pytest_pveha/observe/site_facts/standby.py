@@ -5,8 +5,6 @@ A pull sync writes a snapshot's manifest last, and the manifest has the state of
 failed its verification at the first site as failed.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ Each start of a guest checks the connection to its storages by the server's conf
 (pve-storage, Storage.pm, activate_storage; check_connection in NFSPlugin.pm and CIFSPlugin.pm).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import cached_property

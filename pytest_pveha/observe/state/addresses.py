@@ -1,7 +1,5 @@
 """The addresses of guests before a run's first fault, and those that DHCP has given them since."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """How a run leaves the site, compared with how it found it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 

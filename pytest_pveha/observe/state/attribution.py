@@ -1,7 +1,5 @@
 """What other people moved, stopped or set while a run was on the site. It stays as these people left it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, partial

@@ -1,7 +1,5 @@
 """Remember where people have left guests before a fault moves or starts them. Afterwards no task would show that."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from pytest_pveha.clock import SECOND

@@ -5,8 +5,6 @@ other people changed it: that is reported, and does the run no harm. An editor, 
 so any other difference is a warning. It fails only if it came with our fault, or certainly costs data or a failover.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The past of a run that another process heals. People may have worked on the site for days since."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

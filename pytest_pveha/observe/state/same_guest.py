@@ -4,8 +4,6 @@ Its marks are read before the first fault of a run. They stay in memory, since a
 should.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress

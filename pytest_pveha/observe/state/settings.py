@@ -1,7 +1,5 @@
 """The site's settings: those that a run must leave as they were, and others whose changes are only reported."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 
 from pytest_pveha.clock import READ

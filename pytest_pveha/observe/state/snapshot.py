@@ -1,7 +1,5 @@
 """Snapshots of the site. After a run the site must be as in the snapshot from its beginning."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial

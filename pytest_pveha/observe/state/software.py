@@ -1,7 +1,5 @@
 """What the site's nodes run, so that later runs can name what an update changed."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Guests without HA that were stopped, and that run now: either a person or their node's boot has started them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Reads what shows who was at work on the site: the cluster's tasks, guests' power-offs, and logged requests."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 
 from pytest_pveha.clock import SECOND

@@ -1,7 +1,5 @@
 """Probe a guest through its node: a VM's agent, a command in a container, or only the guest's process."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from contextlib import suppress

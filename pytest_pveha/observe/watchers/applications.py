@@ -1,7 +1,5 @@
 """Probe a guest's application as its users do: an open port alone proves little."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pytest_pveha.errors import ProtocolError, SiteError, Unreachable

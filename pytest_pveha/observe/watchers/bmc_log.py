@@ -4,8 +4,6 @@ Their clocks are often wrong, boards log different events, and they do not see a
 entries count, and a missing one proves nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

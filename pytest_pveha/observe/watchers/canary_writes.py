@@ -3,8 +3,6 @@
 The journal has numbers, digests and the distribution of times, not every write.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress

@@ -3,8 +3,6 @@
 Each change is a ``seen`` line. The journal also has when Ceph could be asked: a time without answers proves nothing.
 """
 
-from __future__ import annotations
-
 from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.ceph import shell

@@ -1,7 +1,5 @@
 """The cluster's tasks during a test. ``judge.rules`` needs them to tell people's work from harm."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from contextlib import suppress

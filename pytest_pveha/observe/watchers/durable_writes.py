@@ -4,8 +4,6 @@ A write is durable once the guest's program has noted that it was synced, and we
 lost after that: not by a move to another node, not by a crash, and not in a copy.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections import Counter
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The log lines that a test's faults explain: each from its fault until the cluster has recovered from it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The ends of guests that the nodes' journals tell of. They show processes that lived between two process tables."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Asks once a second whether guests' networks still lead out of their nodes. A guest's agent doesn't show that."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final

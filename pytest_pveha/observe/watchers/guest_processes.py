@@ -3,8 +3,6 @@
 A task of its own asks the nodes, so that no wait of the test takes longer.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pytest_pveha.clock import SECOND

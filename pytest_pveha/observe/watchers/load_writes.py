@@ -1,7 +1,5 @@
 """Copy the log of the load on a scratch image into the journal: one line for five seconds of writes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import suppress
 from typing import Self

@@ -1,7 +1,5 @@
 """Moments of an incident that the CRM's journal tells more precisely than the API."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from pytest_pveha.clock import SECOND

@@ -3,8 +3,6 @@
 Method: contributing/judging.md, "Rules for every test".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass

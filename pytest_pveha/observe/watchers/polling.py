@@ -1,7 +1,5 @@
 """Ask nodes one after the other, each every two seconds, and less often while it does not answer."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 

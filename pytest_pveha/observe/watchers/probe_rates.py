@@ -4,8 +4,6 @@ No port is probed less than once a second: the judge counts a gap of two seconds
 the moments of the actual probes, so a slower rate widens them and hides no outage of a second or more.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Starts and stops the watchers that the rules for every test name."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Set
 from contextlib import ExitStack
 from dataclasses import dataclass, field

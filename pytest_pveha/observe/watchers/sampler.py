@@ -5,8 +5,6 @@ Around a fault the next questions are sent before the last ones are answered, an
 questions. The journal has the actual moments of questions and answers, not the schedule.
 """
 
-from __future__ import annotations
-
 import errno
 import resource
 import socket

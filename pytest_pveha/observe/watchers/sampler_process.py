@@ -4,8 +4,6 @@ Both processes read the same monotonic clock, so that moments need no conversion
 input, answers come from its standard output, one JSON object on each line. The child ends with its input.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Probes that take more than a connect. Each has its own task, which asks it every few seconds."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Protocol
 

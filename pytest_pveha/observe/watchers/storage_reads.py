@@ -1,7 +1,5 @@
 """Let the nodes time their reads of a storage during a fault, and write how long requests hung and how many failed."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress

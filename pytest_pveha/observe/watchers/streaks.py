@@ -1,7 +1,5 @@
 """Streaks of equal answers to one probe. The journal has each streak in a ``samples`` line."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from pytest_pveha.logbook.journal import Write

@@ -3,8 +3,6 @@
 A task of its own asks the nodes, so that no wait of the test takes longer.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterable
 from contextlib import suppress

@@ -4,8 +4,6 @@ watchdog-mux gives a client up after 60 s without a feed. Since pve-ha-manager 5
 5.1.2 it names the client (watchdog-mux.c).
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 

@@ -3,8 +3,6 @@
 What the cluster says of a node may be wrong. A cut leaves SSH alone, so that the nodes on both sides can be asked.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from pytest_pveha.clock import SECOND

@@ -1,7 +1,5 @@
 """Which earlier run a run is compared with."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What changed on a site between two runs, by what each recorded when it began."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The comparison of a run with its baseline, and the trend of the last runs, as reports show them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

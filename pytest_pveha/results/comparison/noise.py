@@ -3,8 +3,6 @@
 Method: contributing/judging.md, "Comparing runs".
 """
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Iterable, Mapping, Sequence

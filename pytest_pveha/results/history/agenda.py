@@ -1,7 +1,5 @@
 """What the site's acceptance asks of the next run. ``acceptance/whose_turn.py`` reads it from the record's model."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """The summary of a run folder: what later runs need from it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import field, replace

@@ -1,7 +1,5 @@
 """Reads a run folder, and tells whether it has changed since."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """What the earlier runs of a site proved, and how long their tests took."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime

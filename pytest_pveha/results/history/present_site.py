@@ -1,7 +1,5 @@
 """One look at a site, as a value. ``run/present.py`` takes it, and the rules of the acceptance read it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """All runs of a site: from the store where the folder is unchanged, and from the folder where it isn't."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path

@@ -3,8 +3,6 @@
 Method: contributing/judging.md, "Comparing runs".
 """
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """The software versions of a site's nodes. A version that all nodes share is listed once."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 The file only saves time. Whatever is wrong with it, the folders are read again.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """A calendar file (iCalendar, RFC 5545) with a day for each test that is due."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
 

@@ -4,8 +4,6 @@ Each site's row is kept in its own folder. So the end of a run reads only its ow
 are.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import json

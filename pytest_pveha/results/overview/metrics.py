@@ -1,7 +1,5 @@
 """Metrics of all sites for the textfile collector of Prometheus' node exporter."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 from pathlib import Path

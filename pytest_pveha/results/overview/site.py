@@ -1,7 +1,5 @@
 """A site's row in the overview: its last verdicts, and what is due. ``acceptance/overview.py`` fills it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime

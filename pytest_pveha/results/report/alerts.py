@@ -1,7 +1,5 @@
 """Which fault raised an alert, and when: in one sentence, and as a table."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

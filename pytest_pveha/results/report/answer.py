@@ -1,7 +1,5 @@
 """The owner's question, with which page one begins: If a node fails, how long are my guests down?"""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The sign and the colour of a result, of a whole run's verdict, and of an answer."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Final

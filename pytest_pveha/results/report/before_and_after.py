@@ -1,7 +1,5 @@
 """The part of page one that says what has changed since the run with which this one is compared."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 

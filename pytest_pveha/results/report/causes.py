@@ -1,7 +1,5 @@
 """Why a run or a record isn't accepted: each cause once, in one sentence, with a remedy that still applies."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

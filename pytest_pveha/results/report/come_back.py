@@ -1,7 +1,5 @@
 """The table "Would it come back?" in words, for the report and the record."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import ceil
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """How a run compares with an earlier one, in words for the terminal, the ticket and the report's first screen."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final

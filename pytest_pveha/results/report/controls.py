@@ -1,7 +1,5 @@
 """Which requirements of laws and standards a run's results support; ``controls.toml`` has the requirements."""
 
-from __future__ import annotations
-
 import tomllib
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence

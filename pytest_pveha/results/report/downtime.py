@@ -1,7 +1,5 @@
 """What the run cost each guest, as measured: crashes, clean restarts, live migrations and downtime."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The reports in a run folder: the run writes them at its end, and ``pveha report`` creates them again."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from pathlib import Path

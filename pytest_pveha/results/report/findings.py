@@ -1,7 +1,5 @@
 """The run's findings: problems with their impact, remedy, owner and due date."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Their colours come from the page's style sheet; the attributes count where that is blocked.
 """
 
-from __future__ import annotations
-
 from markupsafe import Markup
 
 from pytest_pveha.judge.stored_tests import Claim

@@ -1,7 +1,5 @@
 """A test's forecasts beside its measurements, as rows of a table."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """What a run didn't try to prove. It is no mark against the run, so it comes after page one."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 

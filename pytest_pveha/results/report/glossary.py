@@ -1,7 +1,5 @@
 """The report's glossary."""
 
-from __future__ import annotations
-
 from typing import Final
 
 GLOSSARY: Final = (

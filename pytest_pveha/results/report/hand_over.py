@@ -1,7 +1,5 @@
 """What the owner of a cluster without HA guests can count on: the time of a failover, memory, and networks."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ The style is in report.css beside the page, since Jenkins' content security poli
 of it for readers who get report.html alone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import cache

@@ -1,7 +1,5 @@
 """What JUnit XML says: a test's properties and message, and the entries for what is no test of pytest."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 from xml.etree import ElementTree

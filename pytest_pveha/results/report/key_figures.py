@@ -1,7 +1,5 @@
 """A run's worst figure of each kind, with its trend. The overview and the metrics store them by their names."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The end of a run in 25 lines of 80 columns. What its reader needs least makes room."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from enum import IntEnum

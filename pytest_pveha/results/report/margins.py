@@ -1,7 +1,5 @@
 """How near a claim's value came to its objective."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """summary.md: page one in Markdown, for the change ticket and the job's mail."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Fit a plan on one screen by leaving out what its reader needs least."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Sequence
 from enum import IntEnum

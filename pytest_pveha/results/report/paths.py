@@ -1,7 +1,5 @@
 """The table of fence paths, with a row for each node that asks and a column for each BMC."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

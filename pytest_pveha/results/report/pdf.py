@@ -1,7 +1,5 @@
 """report.pdf: the page as a document, by WeasyPrint, which is an optional dependency."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from importlib import import_module
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Lays out lanes of bars over a time axis. The page draws the shapes as SVG, and the record also in its PDF."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, Literal, NamedTuple

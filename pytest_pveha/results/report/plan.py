@@ -1,7 +1,5 @@
 """A plan in words: what happens to production, what breaks, what stands in the way, and what to do next."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The measured failover on page one: when the node was missed and fenced, and when its guests were back."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

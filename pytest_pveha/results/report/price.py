@@ -1,7 +1,5 @@
 """The part with which a plan begins: what happens to production."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterator, Sequence
 from math import ceil

@@ -1,7 +1,5 @@
 """A test's section on Ceph's rebuild: the load over time and in each phase, and how long rebuilds take."""
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple
 
 from markupsafe import Markup

@@ -1,7 +1,5 @@
 """The list of repairs for a terminal, as ``pveha check`` and plans print it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pytest_pveha.results.report.wrapping import wrapped

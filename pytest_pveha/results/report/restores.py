@@ -1,7 +1,5 @@
 """Each guest's last proven restore, and the time for whole tiers, in words."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

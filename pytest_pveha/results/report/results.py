@@ -3,8 +3,6 @@
 Files keep the judge's verdicts. Every place that people read gets its word from here.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ and guest with CSS alone: the n-th node is the class ``nN`` of an option and of 
 each of the first ``OPTIONS`` classes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What a result covers: its tests, the nodes and guests that are proven, and what it has cost production."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple

@@ -3,8 +3,6 @@
 A chart or table shows the worst guests of a large site, and the page counts the others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 

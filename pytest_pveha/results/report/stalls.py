@@ -1,7 +1,5 @@
 """The stalls of writes on Ceph in words, for summary, report and acceptance record."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """A run as all its reports read it: verdict.json and environment.json, parsed once."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

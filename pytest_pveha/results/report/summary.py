@@ -4,8 +4,6 @@ The terminal, report.html, summary.md, the record, JUnit, pytest.html and the in
 codes, roles or ids.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final

@@ -5,8 +5,6 @@ mode, print), and from presentation attributes where a policy blocks it. Thickne
 without colour. Each chart is ``role="img"`` with title and description, and the page has the same data in a table.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

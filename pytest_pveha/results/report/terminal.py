@@ -1,7 +1,5 @@
 """The summary of a run on the terminal."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The times without good answers in a probe's timeline, for the report's table."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 

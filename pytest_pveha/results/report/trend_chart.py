@@ -1,7 +1,5 @@
 """A key figure in the last runs, with its limit and the updates between the runs, as inline SVG."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final

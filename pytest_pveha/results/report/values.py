@@ -1,7 +1,5 @@
 """A stored verdict as page one and the record read it, and the row of a classic test."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """What ``-v`` adds to the end of a run: each test with its figures, and what was left out."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

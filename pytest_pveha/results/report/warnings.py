@@ -1,7 +1,5 @@
 """A run's warnings, each once."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """What happened during an update, in words for the terminal, the ticket and the report."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass

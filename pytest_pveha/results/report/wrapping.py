@@ -1,7 +1,5 @@
 """Break long lines between words, for a terminal. Logs keep whole lines, so that people can search them."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from typing import Final

@@ -1,7 +1,5 @@
 """The forecast that a run writes into its journal before it takes nodes away."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from pytest_pveha.handles.guests.guest_devices import Hardware

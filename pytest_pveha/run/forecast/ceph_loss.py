@@ -1,7 +1,5 @@
 """What the loss of one host costs Ceph: by its maps over SSH, or else by the pools' sizes in the API."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple

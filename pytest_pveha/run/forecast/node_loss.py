@@ -1,7 +1,5 @@
 """The outcomes of a failover with their times, and with the data that replicated guests lose."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Literal

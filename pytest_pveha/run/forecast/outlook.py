@@ -1,7 +1,5 @@
 """What would become of each production guest if its node lost power: the facts for "Would it come back?"."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """When a recovered guest starts and responds, in seconds since its node was lost. Pure."""
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """The cluster's parts and how they are connected, for a drawing."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """What earlier runs add to a forecast: the site's own times, and how often forecasts held."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -1,7 +1,5 @@
 """What happens if a node, a room, a corosync link, a storage, a Ceph host or the quorum device fails. Only reads."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from functools import partial

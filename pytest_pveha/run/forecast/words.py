@@ -1,7 +1,5 @@
 """The guests' outcomes as sentences. Guests with the same outcome share one, and long lists are cut short."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import Final

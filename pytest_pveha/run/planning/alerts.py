@@ -1,7 +1,5 @@
 """Whether a run will be able to check the site's alerts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pytest_pveha.faults.catalogue import FAULTS

@@ -1,7 +1,5 @@
 """A question about a future run, and its answer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Turn a selection into what a run is asked to do, with a reason for every test of the suites that it lacks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """On which nodes a run makes the cable trial: those that it takes down while they are empty."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

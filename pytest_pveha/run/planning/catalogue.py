@@ -1,7 +1,5 @@
 """The tests of the suites and the readiness checks, whatever the site."""
 
-from __future__ import annotations
-
 import inspect
 import runpy
 from collections.abc import Callable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Every code of a finding."""
 
-from __future__ import annotations
-
 from difflib import get_close_matches
 from importlib import import_module
 from pkgutil import walk_packages

@@ -1,7 +1,5 @@
 """The site as it will be with test guests, for a plan that is made before they exist."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

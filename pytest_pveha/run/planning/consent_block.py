@@ -1,7 +1,5 @@
 """Print a proposed consent as the block ``consent``, ready to be pasted into the inventory."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator

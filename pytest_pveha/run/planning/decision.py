@@ -1,7 +1,5 @@
 """The one decision about each destructive test, for plans and runs: which nodes suit it, and is it refused?"""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache

@@ -1,7 +1,5 @@
 """Requirements of a run besides the site: a key that signs its evidence, and a runbook."""
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Callable, Iterator
 from datetime import date

@@ -1,7 +1,5 @@
 """Find out whether the nodes have the programs that faults declare, and reach the BMCs and PDUs. Only reads."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Estimate how long the destructive tests of a run take."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The classic tests, nodes and guests that a planned acceptance won't reach. Only the plan knows these gaps."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """What a plan hands over to the command ``pveha plan``, which has the terminal and asks the questions."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass

@@ -1,7 +1,5 @@
 """Warn before a run if its own estimate exceeds a limit that the inventory sets."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from pytest_pveha.inventory import InventoryFile

@@ -1,7 +1,5 @@
 """Ask the live site for the facts that decide whether a test may run. Plan and run ask in the same way."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace

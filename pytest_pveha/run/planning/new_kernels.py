@@ -1,7 +1,5 @@
 """Warn if a test will reboot a node into a newly installed kernel, because all tests must then be repeated."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """What to do after a plan or a refusal, with commands that are ready to be pasted."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Sequence

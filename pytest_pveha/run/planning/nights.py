@@ -1,7 +1,5 @@
 """Spread an acceptance over several nights, and say after each one how many remain."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The sentences with which a plan warns of side effects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """The obstacles that a permission can remove, each with its price. ``pveha plan --consent`` asks about them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Check by the cluster's lease, and by the nodes' copies, whether another run is in the way."""
 
-from __future__ import annotations
-
 from pytest_pveha.faults.safety.runs_on_nodes import remembered
 from pytest_pveha.handles.cluster.cluster_lease import lease_holder
 from pytest_pveha.handles.site import Site

@@ -3,8 +3,6 @@
 Method: contributing/planning.md, "How long it takes".
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace

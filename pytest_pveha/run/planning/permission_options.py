@@ -1,7 +1,5 @@
 """Read the options with which a plan asks for shutdowns and restarts."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.terms.guest_id import GuestId

@@ -1,7 +1,5 @@
 """Plan a run's test guests, and keep its faults away from production: on which node each test runs, and which can't."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, cached_property

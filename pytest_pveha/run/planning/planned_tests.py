@@ -1,7 +1,5 @@
 """Which of the selected tests have work to do on a site, and how a plan lists them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Build the plan's document with its price, and check the papers that a run needs."""
 
-from __future__ import annotations
-
 import tempfile
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

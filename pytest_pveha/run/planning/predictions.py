@@ -1,7 +1,5 @@
 """Tests whose failure follows from the site's configuration."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 

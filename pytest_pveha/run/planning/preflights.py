@@ -1,7 +1,5 @@
 """What a test's faults will refuse themselves, found by making them as the test does, without injecting them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from functools import partial

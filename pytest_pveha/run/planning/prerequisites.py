@@ -1,7 +1,5 @@
 """Ask what the faults and trials of a run declare that they need, so that none is refused for it in the run."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The output of ``pveha plan``: what the tests would break, whether they are granted, and what to do next."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 Method: contributing/planning.md, "What it costs the guests".
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import asdict, dataclass, field, replace
 

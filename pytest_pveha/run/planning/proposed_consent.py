@@ -1,7 +1,5 @@
 """The consent that a plan needs, as a value. ``consent_block`` prints it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What a test's faults will take away, as far as its marks and targets tell before it runs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from itertools import product

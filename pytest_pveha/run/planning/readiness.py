@@ -1,7 +1,5 @@
 """What the interlock, and the readiness checks that refuse no fault, say about a future run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Check our API token's rights on every path that a run uses: a deeper role replaces those from above."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial

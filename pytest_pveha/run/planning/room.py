@@ -1,7 +1,5 @@
 """Ask whether the site has room for a run: for the guests of an emptied node, and for a restored copy."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 

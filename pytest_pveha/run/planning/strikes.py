@@ -1,7 +1,5 @@
 """Whom the faults of a run's tests can hit, whichever nodes get their roles."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from itertools import chain

@@ -1,7 +1,5 @@
 """Ask the site, for a plan, everything that a run would ask before each test. Nothing is changed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Ask the site which guests and nodes have what tests need, and which guests share a storage."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import cached_property

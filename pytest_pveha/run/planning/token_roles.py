@@ -1,7 +1,5 @@
 """The roles that our API token needs, and the commands that make it."""
 
-from __future__ import annotations
-
 from pytest_pveha.faults.safety.objections.ourselves import WHAT_FOR
 
 TOKEN = "pveha@pve!run"

@@ -1,7 +1,5 @@
 """The trials of a run, and those that its consent leaves out."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any

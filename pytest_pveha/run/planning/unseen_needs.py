@@ -3,8 +3,6 @@
 ``judge/shown_on_nodes.py`` decides the same afterwards, from what the run has observed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 

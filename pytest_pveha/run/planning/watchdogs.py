@@ -1,7 +1,5 @@
 """Which watchdogs nobody has tried, although a test leaves it to them to stop production's guests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from pytest_pveha.inventory import InventoryFile

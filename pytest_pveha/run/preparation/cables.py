@@ -1,7 +1,5 @@
 """Make the cable trial on an empty node before a test takes that node down, with the safeguards of a fault."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from itertools import count

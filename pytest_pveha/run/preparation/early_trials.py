@@ -1,7 +1,5 @@
 """Run an acceptance's trials early, while a test that is over only waits for its node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pytest_pveha.errors import SiteError

@@ -1,7 +1,5 @@
 """Create and remove a run's test guests, and keep the site's lists of guests up to date."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Find harm that shows only some time after a move, and record it for the step that moved the guest."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pytest_pveha.inventory import InventoryFile

@@ -1,7 +1,5 @@
 """Take an emptied node out of service for ``pveha update``, and keep production away until the node is proven."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pytest_pveha.clock import heed_interrupt

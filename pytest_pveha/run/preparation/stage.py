@@ -1,7 +1,5 @@
 """Decide when a run creates its test guests, empties the node under test, and brings production home."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Set
 from contextlib import contextmanager, suppress

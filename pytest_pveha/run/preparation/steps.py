@@ -1,7 +1,5 @@
 """Show the stage's trials and moves in the journal and on the progress line."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress

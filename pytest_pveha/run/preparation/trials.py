@@ -1,7 +1,5 @@
 """Run the planned trials, and repeat them before production moves if a fault may have changed their result."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
 

@@ -4,8 +4,6 @@ Sources: qemu-server 9.2.6 (CLI/qm.pm; API2/Qemu.pm, move_vm_disk; QemuServer.pm
 pve-container 6.1.16 (CLI/pct.pm; API2/LXC.pm, move_volume) and pve-manager 9.2 (CLI/pvesr.pm).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace

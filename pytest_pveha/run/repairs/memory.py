@@ -1,7 +1,5 @@
 """How much memory to free on which nodes, so that failovers, emptied nodes and restored copies all have room. Pure."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Reads what keeps guests from failing over, nodes from being emptied and copies from fitting, and its repairs."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace

@@ -10,8 +10,6 @@
 A restore whose copy doesn't fit is left out. So are the tests that ``rules.py`` leaves out of any run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Which restore tests boot their copies together: those of one node's guests, because these fail together."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ A node loses its power in several tests, so the event ``power_loss`` needs to hi
 repeat the faults of other selected tests are left out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from pytest_pveha.faults.catalogue import by_kind

@@ -1,7 +1,5 @@
 """``--pveha-if-due``: which nodes the selected tests can prove, and which of the tests the record still needs."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from pytest_pveha.inventory import grants

@@ -1,7 +1,5 @@
 """``--pveha-within``: distribute the tests over runs of that length, and keep those of the first."""
 
-from __future__ import annotations
-
 from math import ceil
 
 import pytest

@@ -1,7 +1,5 @@
 """All that the choice of tests depends on: the command line, the inventory with its consent, and a look at the site."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence, Set
 from dataclasses import dataclass, replace

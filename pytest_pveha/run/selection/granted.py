@@ -1,7 +1,5 @@
 """Ask the consent about a test before it runs. ``run/permission.py`` asks again about each fault."""
 
-from __future__ import annotations
-
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.terms.purposes import NIGHT

@@ -3,8 +3,6 @@
 ``scenario/footprint.py`` says what a test tries and relies on. Each finding's definition says what it disproves.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple

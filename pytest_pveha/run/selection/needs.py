@@ -1,7 +1,5 @@
 """The marker ``needs``: whether a test applies to a site by the inventory alone, and what its target must have."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Set
 from typing import Any
 

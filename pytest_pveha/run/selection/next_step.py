@@ -1,7 +1,5 @@
 """Adapts the rest of a run that spares production when a node can't be emptied, or a step doesn't fit the window."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 

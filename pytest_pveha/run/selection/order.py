@@ -1,7 +1,5 @@
 """Order a run's tests so that small faults come before large ones; see contributing/planning.md."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 

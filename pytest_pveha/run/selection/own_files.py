@@ -3,8 +3,6 @@
 The folder may hold another project, so this only reads the files. Importing one would run its code.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator, Set

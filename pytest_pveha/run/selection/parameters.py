@@ -1,7 +1,5 @@
 """Which targets a test function gets for our parametrised fixtures: those of the scope, and the guests in turn."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """What a preset decides, and the preset ``quick``: the six classic tests, once each."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import KW_ONLY, dataclass

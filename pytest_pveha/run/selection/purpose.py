@@ -1,7 +1,5 @@
 """What a run is for, which the consent's ``purpose`` must allow."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from pytest_pveha.run.selection import acceptance, preset

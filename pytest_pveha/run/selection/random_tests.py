@@ -3,8 +3,6 @@
 Each drawn test is a pytest item of its own, whose id ends with the number of its step. The draw asks no site.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass

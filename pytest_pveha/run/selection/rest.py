@@ -1,7 +1,5 @@
 """What a run has left to prove, and the command that continues it."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """The result of choosing tests: those that run, in their order, and why each other one doesn't."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Literal, NamedTuple

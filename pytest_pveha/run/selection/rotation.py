@@ -3,8 +3,6 @@
 The record's model says whose turn it is (``Agenda``). Among equals, the given order decides.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 

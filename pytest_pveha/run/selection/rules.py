@@ -3,8 +3,6 @@
 ``preset.py`` and ``acceptance.py`` say which tests a preset takes. The rules here apply to every run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final

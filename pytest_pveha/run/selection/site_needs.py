@@ -3,8 +3,6 @@
 A test that lacks several things gets the reason of the word that comes first in this file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial

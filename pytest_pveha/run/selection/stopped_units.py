@@ -4,8 +4,6 @@ The mark ``destructive`` says only ``service-stopped``, and most services cost t
 service's name in the test. If we miss it in a test with ``in_a_row``, ``run/announced_targets.py`` refuses the fault.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 from collections.abc import Callable, Iterator, Mapping

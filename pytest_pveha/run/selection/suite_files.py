@@ -1,7 +1,5 @@
 """The files of the suites: the ids of installed ones, and every test in them, whatever the command line selects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any

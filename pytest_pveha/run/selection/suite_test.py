@@ -1,7 +1,5 @@
 """A test of the suites as its marks and fixtures describe it: interpreted once, and kept on the pytest item."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence, Set

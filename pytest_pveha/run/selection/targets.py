@@ -3,8 +3,6 @@
 The ids of tests contain these names. Nothing here asks the site.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 

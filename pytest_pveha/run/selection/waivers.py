@@ -1,7 +1,5 @@
 """The inventory's waivers: which test each one names, and which have expired or name none."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from datetime import date
 from difflib import get_close_matches

@@ -1,7 +1,5 @@
 """Find out before anything moves whether the user's command will certainly fail. No check runs anything on a node."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Sequence

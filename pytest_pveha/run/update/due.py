@@ -1,7 +1,5 @@
 """Which nodes have something to install or to boot."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What the user's command has changed on purpose. The audit after the reboot doesn't take that for a loss."""
 
-from __future__ import annotations
-
 import re
 
 from pytest_pveha.errors import SiteError

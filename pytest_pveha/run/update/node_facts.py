@@ -4,8 +4,6 @@ The audits after a test compare a node with how that test found it. If an earlie
 take the damage for normal.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace

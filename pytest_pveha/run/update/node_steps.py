@@ -1,7 +1,5 @@
 """The fixture ``update``: the steps that change one emptied node."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager

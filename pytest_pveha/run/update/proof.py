@@ -1,7 +1,5 @@
 """A node's proof is a list of trials that passed. The baseline says which ones it must have."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 

@@ -3,8 +3,6 @@
 An update may take several runs. Each of them writes the whole record into its own journal, so the newest has all of it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import dropwhile

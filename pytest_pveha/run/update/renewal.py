@@ -4,8 +4,6 @@ Nobody knows beforehand what the user's command installs, so the plan assumes th
 for the new software, so only the last node gets the classic ones: by then all nodes run that software.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import count

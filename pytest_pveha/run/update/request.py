@@ -1,7 +1,5 @@
 """What the user has asked of this run of ``pveha update``."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 

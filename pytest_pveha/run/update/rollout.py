@@ -1,7 +1,5 @@
 """One run's part of an update: it keeps the record, and decides when production may return to a node."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The order in which an update takes the nodes, and the tests that each of them gets."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Restores the copies of several guests, and starts them all at once, in the largest groups that fit on a node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Follows the boots of one copy in a group. Its moments are mono ns."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace

@@ -7,8 +7,6 @@ We don't know the services of a VM without an agent, so it may need each guest t
 a restart. It has given up if only that opens a further port.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,7 +1,5 @@
 """Restores, starts and removes the copy of one guest. Groups and drills both use these steps."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from dataclasses import replace

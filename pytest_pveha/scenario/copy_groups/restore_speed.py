@@ -1,7 +1,5 @@
 """Decides which restores may run side by side. Sharing the backup server must make none miss its ``restore_rto``."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

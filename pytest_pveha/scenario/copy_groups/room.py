@@ -1,7 +1,5 @@
 """Where a group of copies runs, and how many of them fit there."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace

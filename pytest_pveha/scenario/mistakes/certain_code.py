@@ -1,12 +1,9 @@
 """Read a test's source: which expressions certainly run, and what its names certainly stand for."""
 
-from __future__ import annotations
-
 import ast
 import builtins
 import inspect
 import textwrap
-from annotationlib import Format, get_annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache, cached_property
@@ -19,7 +16,7 @@ from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.scenario.mistakes.corrections import is_ours
 from pytest_pveha.scenario.scenario import Scenario
-from pytest_pveha.terms.signatures import signature
+from pytest_pveha.terms.signatures import annotations_of, return_annotation, signature
 
 PLAIN_TYPES: Final = (bool, int, float, str)
 
@@ -169,13 +166,13 @@ class CertainCode:
     def returns(self, node: ast.expr, annotation: str) -> bool:
         """Return whether the expression calls a function of ours whose result has that annotation."""
         called = self.meaning(node.func) if isinstance(node, ast.Call) else None
-        return isinstance(called, Function) and called.function.__annotations__.get("return") == annotation
+        return isinstance(called, Function) and return_annotation(called.function) == annotation
 
     def returns_dict(self, node: ast.expr) -> bool:
         """Return whether the expression calls a function of ours that returns a dict with texts as its keys."""
         called = self.meaning(node.func) if isinstance(node, ast.Call) else None
-        annotation = called.function.__annotations__.get("return") if isinstance(called, Function) else None
-        return str(annotation).startswith(("dict[str,", "Mapping[str,"))
+        annotation = return_annotation(called.function) if isinstance(called, Function) else ""
+        return annotation.startswith(("dict[str,", "Mapping[str,"))
 
     def literal(self, node: ast.expr) -> str | int | float | None:
         """Return the value of a text or number, or of a module's constant that is one."""
@@ -249,7 +246,7 @@ def lacks(cls: type, name: str) -> bool:
         return False
     for base in cls.__mro__:
         constructor = getattr(vars(base).get("__init__"), "__code__", None)
-        fields = get_annotations(base, format=Format.STRING)
+        fields = annotations_of(base)
         if name in fields or (constructor is not None and name in constructor.co_names):
             return False
     return all(lacks(subclass, name) for subclass in _subclasses(cls))
@@ -292,7 +289,7 @@ def _attribute_of(owner: Known, name: str) -> Known:
 def _result_of(function: Callable[..., object], *, entered: bool = False) -> Known:
     """Return what the function returns, or what its context manager gives, if its annotation names one class."""
     function = inspect.unwrap(function)
-    name = str(function.__annotations__.get("return")).removesuffix(" | Claims")  # a Scenario has all that Claims has
+    name = return_annotation(function).removesuffix(" | Claims")  # a Scenario has all that Claims has
     if entered:
         name = name.partition("AbstractContextManager[")[2].removesuffix("]")
     result = function.__globals__.get(name) or getattr(builtins, name, None)

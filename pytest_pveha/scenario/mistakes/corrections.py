@@ -1,7 +1,5 @@
 """Say what to write instead of a name that a fixture, a handle or a module of conditions doesn't have."""
 
-from __future__ import annotations
-
 import dis
 import inspect
 from collections.abc import Callable, Collection, Mapping
@@ -19,6 +17,7 @@ from pytest_pveha.handles.pdu import Pdu
 from pytest_pveha.observe.copies import RestoredCopy
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.scenario import Scenario
+from pytest_pveha.terms.signatures import annotations_of, return_annotation, signature
 from pytest_pveha.terms.similar_names import closest
 
 Guesses = Mapping[str, str]
@@ -157,7 +156,7 @@ def is_ours(holder: object) -> bool:
 
 def parameters_of(function: Callable[..., object], *, is_method: bool) -> inspect.Signature:
     """Return the signature as a caller sees it, without annotations."""
-    parameters = list(inspect.signature(function).parameters.values())
+    parameters = list(signature(function).parameters.values())
     if is_method:
         del parameters[0]
     return inspect.Signature([parameter.replace(annotation=parameter.empty) for parameter in parameters])
@@ -180,12 +179,12 @@ def _public_names(holder: type | ModuleType) -> Collection[str]:
         names = []
         for name, member in vars(holder).items():
             is_defined_here = inspect.isfunction(member) and member.__module__ == holder.__name__
-            if is_defined_here and member.__annotations__.get("return") == "Condition":
+            if is_defined_here and return_annotation(member) == "Condition":
                 names.append(name)
     else:
         names = [name for name in dir(holder) if not hasattr(tuple, name)]
         # ``dir`` misses the attributes that only instances have
-        names += holder.__annotations__ if is_dataclass(holder) else ()
+        names += annotations_of(holder) if is_dataclass(holder) else ()
         names += _set_by_constructor(holder) if holder is Objectives else ()
         names += ["name", "bmc"] if issubclass(holder, Node) else ()
     return sorted({name for name in names if not name.startswith("_")})

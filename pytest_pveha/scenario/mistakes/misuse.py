@@ -1,7 +1,5 @@
 """Find conditions, measures and faults that stand where they do nothing, or where they fail on a healthy cluster."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 

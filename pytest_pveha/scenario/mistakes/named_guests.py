@@ -1,7 +1,5 @@
 """Read from a test's source which guests it migrates, and which of its claims about guests can't be decided."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 from collections.abc import Callable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Find the checks that come too early or too late for their fault, and so would blame a healthy cluster."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ This file finds what is certain to raise: a name that doesn't exist, a call that
 It adds what ``misuse``, ``timing`` and ``unlisted_faults`` find.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -31,6 +29,7 @@ from pytest_pveha.scenario.mistakes.timing import Remark, mistimed
 from pytest_pveha.scenario.mistakes.unlisted_faults import unlisted
 from pytest_pveha.scenario.named_handles import id_in_inventory, no_handles, not_in_inventory, require_kind
 from pytest_pveha.terms.handle_arguments import GUEST, Wanted, wanted_by
+from pytest_pveha.terms.signatures import annotations_of
 
 _DURATIONS: Final = ("within", "at_most", "at_least", "lasting", "duration", "delay", "jitter")
 """The parameters whose texts are durations."""
@@ -236,7 +235,7 @@ class _Proofreader:
 
     def _check_argument(self, function: Callable[..., object], parameter: str, argument: Any) -> None:
         """Raise what the function would raise for that argument, or for the tuple of a starred parameter."""
-        annotation = str(function.__annotations__.get(parameter, "object"))
+        annotation = annotations_of(function).get(parameter, "object")
         if wanted := wanted_by(function).get(parameter):
             for part in argument if isinstance(argument, tuple) else [argument]:
                 self._check_handles(part, wanted)

@@ -1,7 +1,5 @@
 """Compare the verbs that a test calls with the kinds of fault that its mark lists."""
 
-from __future__ import annotations
-
 import inspect
 import json
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ with which verdict and for which cause: that is how the tool proves that it can 
 They may import only ``sim``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from importlib import import_module
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Planted defects of guests whose address changes, and for which a new DHCP lease is no excuse."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

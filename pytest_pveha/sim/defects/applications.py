@@ -1,7 +1,5 @@
 """Planted defects that an open port hides, and those of services that several guests provide."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 

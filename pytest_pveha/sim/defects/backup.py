@@ -1,7 +1,5 @@
 """Planted defects of backups and restores; a site needs a `backup` block for them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 

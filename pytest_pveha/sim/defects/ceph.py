@@ -1,7 +1,5 @@
 """Planted defects of Ceph; a site needs a `ceph` block for them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """What a planted defect is: one function with ``@defect``, which has everything that belongs to it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import asdict, dataclass

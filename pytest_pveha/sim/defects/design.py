@@ -1,7 +1,5 @@
 """Planted defects of a site's design, which the readiness checks find without a fault."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import defect

@@ -1,7 +1,5 @@
 """Planted defects that a task, a short cut or a second fault could hide."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

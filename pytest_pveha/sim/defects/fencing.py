@@ -1,7 +1,5 @@
 """Planted defects of BMCs, of power, and of the ways from the nodes to them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 

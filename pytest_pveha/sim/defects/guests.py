@@ -1,7 +1,5 @@
 """Planted defects of guests that were recovered: how late and how well they answer, and what they have lost."""
 
-from __future__ import annotations
-
 from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING

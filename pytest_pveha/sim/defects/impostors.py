@@ -1,7 +1,5 @@
 """Planted defects of guests that were recovered, answer, and aren't what they were."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING
 

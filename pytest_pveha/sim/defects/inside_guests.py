@@ -1,7 +1,5 @@
 """Planted defects that neither a probe nor a process table shows: only QEMU, an agent, a canary or a journal does."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Planted defects of the nodes' journals: lines that are lost, and lines that a fault explains no longer."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Planted defects by which guests recover later than their RTO: a test that only waits for them accepts that."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from pytest_pveha.sim.defects.definition import defect

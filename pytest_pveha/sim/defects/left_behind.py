@@ -1,7 +1,5 @@
 """Planted defects that a fault leaves behind on a site that has recovered: every test of HA itself passes."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import defect

@@ -1,7 +1,5 @@
 """Planted defects that show at the next boot: nodes run well, and do not come back as they are."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import Catch, defect

@@ -1,7 +1,5 @@
 """Planted defects of one node or guest that no test of another one shows."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import defect

@@ -1,7 +1,5 @@
 """Planted defects of guests that are servers for the very cluster that runs them."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import defect

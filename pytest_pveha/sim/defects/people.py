@@ -1,7 +1,5 @@
 """Planted defects of the people at the rack; a site needs `simulator: {operator: {}}` for them."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import Catch, defect

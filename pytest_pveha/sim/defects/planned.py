@@ -1,7 +1,5 @@
 """Planted defects of nodes that go down, rest, are updated and come back in good order."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Planted defects of membership: corosync's links and tokens, the quorum device, bonds, and nodes that are cut off."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

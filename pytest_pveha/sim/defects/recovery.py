@@ -1,7 +1,5 @@
 """Planted defects of the HA manager: whom it fences, when it recovers, and where guests start again."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Planted defects that the run puts right by itself. The test is accepted, and must say what was repaired."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Planted defects that show only after a node's return: the failover was good, and the next one would not be."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import defect

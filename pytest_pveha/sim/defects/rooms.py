@@ -1,7 +1,5 @@
 """Planted defects between two rooms: their links, their switches, and the third place that decides between them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Planted defects of a SAN with several paths."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import defect

@@ -1,7 +1,5 @@
 """Planted defects that no test asks about: the rules for every test must notice them."""
 
-from __future__ import annotations
-
 from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING

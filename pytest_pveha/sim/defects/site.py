@@ -1,7 +1,5 @@
 """The simulated site as a planted defect sees it. ``docs/reference/simulator.md`` explains it to users."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Any

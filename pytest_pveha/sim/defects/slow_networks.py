@@ -1,7 +1,5 @@
 """Networks that can't take a delay or a load, and nodes on which neither can be made."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import Catch, defect

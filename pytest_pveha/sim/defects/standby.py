@@ -1,7 +1,5 @@
 """Planted defects of a standby; a site needs the block `standby` for them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Planted defects of storages and of replication."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from pytest_pveha.sim.defects.definition import Catch, defect

@@ -1,7 +1,5 @@
 """Planted defects of guests whose settings name something that their node alone has."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import defect

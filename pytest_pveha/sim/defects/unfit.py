@@ -1,7 +1,5 @@
 """Planted defects of sites that are not fit to be broken: what somebody forgot, and nobody has noticed yet."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

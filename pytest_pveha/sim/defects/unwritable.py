@@ -1,7 +1,5 @@
 """Planted defects of guests that start again after a crash and answer, but can't write."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

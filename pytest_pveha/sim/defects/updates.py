@@ -1,7 +1,5 @@
 """Planted defects that an update brings out. ``pveha watch`` must report each."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import defect

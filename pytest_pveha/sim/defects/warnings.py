@@ -1,7 +1,5 @@
 """Planted defects that the logs announce, and nothing else yet: all answers, and the next fault is one too many."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """Planted defects of watchdogs and kernels."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import Catch, defect

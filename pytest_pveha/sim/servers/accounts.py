@@ -3,8 +3,6 @@
 Source: Debian's base-passwd 3.6, passwd.master and group.master.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 _NOLOGIN = "/usr/sbin/nologin"

@@ -1,7 +1,5 @@
 """``/access``: the token's privileges by path, and its expiry."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pytest_pveha.sim.servers.api_registry import ROOT, Call, route

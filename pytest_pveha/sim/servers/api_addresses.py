@@ -3,8 +3,6 @@
 Shapes: the REST schema of PVE 9; pve-container, LXC.pm (get_interfaces); QEMU's guest-network-get-interfaces.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -4,8 +4,6 @@ Parameters, limits and privileges as in the schemas of PVE 8.4 and 9; error text
 plane, and those for a missing program as qemu-server words them (QemuServer/Agent.pm).
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pytest_pveha.clock import SECOND

@@ -3,8 +3,6 @@
 Shapes: official REST schema of 9.1 and 8.4; the volume ids and the extra keys of backups: pve-docs, vzdump.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any
 

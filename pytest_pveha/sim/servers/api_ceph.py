@@ -3,8 +3,6 @@
 Shapes: PVE's REST schema, and what its functions make of Ceph's own answers.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pytest_pveha.sim.servers.api_registry import AUDIT, PARAMETERS, ApiError, Call, route

@@ -3,8 +3,6 @@
 Field by field as recorded on a PVE 9.1.9 control plane.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pytest_pveha.sim.servers.api_registry import AUDIT, PARAMETERS, ApiError, Call, route

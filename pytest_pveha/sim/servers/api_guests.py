@@ -3,8 +3,6 @@
 Field by field as recorded on a PVE 9.1.9 control plane; error texts as there.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pytest_pveha.clock import SECOND

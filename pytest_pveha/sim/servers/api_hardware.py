@@ -3,8 +3,6 @@
 Shapes: qemu-server 9.2, API2/Qemu/Machine.pm; pve-manager 9.2, API2/Cluster/Mapping.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pytest_pveha.sim.servers.api_registry import ApiError, Call, route

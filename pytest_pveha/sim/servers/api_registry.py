@@ -3,8 +3,6 @@
 Error texts as recorded on a PVE 9.1.9 control plane.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Sources: pve-manager 9.2 (API2/Replication.pm, API2/ReplicationConfig.pm, API2/C
 PVE 9.
 """
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Restores guests from backups, changes and destroys them. Privileges as in the official REST schema."""
 
-from __future__ import annotations
-
 import re
 
 from pytest_pveha.sim.servers.api_guests import guest_at

@@ -4,8 +4,6 @@ There is a module for each family of paths, and its import registers its routes.
 authentication are in ``https_api``.
 """
 
-from __future__ import annotations
-
 from pytest_pveha.sim.servers import (
     api_access,
     api_addresses,

@@ -4,8 +4,6 @@ Keys: the REST schema of PVE 9. What is active: pve-storage 9.1 (Storage.pm, sto
 isn't, and its figures are 0). A node with a silent server answers after that server's timeout.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pytest_pveha.sim.servers import api_backups

@@ -5,8 +5,6 @@ node's list has ``USER@REALM!TOKEN`` in ``user``; a finished one, a single task'
 user there, and the token's name in ``tokenid``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any

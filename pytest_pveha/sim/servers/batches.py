@@ -1,7 +1,5 @@
 """What ``programs/batch.pl`` does on a node: it runs commands in the background, and keeps their state in a folder."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any

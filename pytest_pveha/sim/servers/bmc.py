@@ -1,7 +1,5 @@
 """The management controller of one simulated node, without a protocol; the IPMI and Redfish servers use it."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager

@@ -4,8 +4,6 @@ P-256 throughout. Every extension that RFC 5280 §4.2 wants is there (key identi
 constraints), so that clients with VERIFY_X509_STRICT accept the chain.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import ipaddress

@@ -3,8 +3,6 @@
 Wording and shapes follow replies of a PVE 9.1.9 control plane; HA status text: pve-ha-manager's status API.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The files of a node that the simulator generates: /proc, the cluster's configuration, the system's name."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

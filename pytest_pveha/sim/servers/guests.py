@@ -1,7 +1,5 @@
 """The applications in guests: TCP ports whose handshakes the kernel answers alone, and a page for GET requests."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 import threading

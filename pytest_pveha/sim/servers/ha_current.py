@@ -3,8 +3,6 @@
 Words and their conditions: pve-ha-manager 5.2 (API2/HA/Status.pm, Tools.pm); replies of a PVE 9.1.9 control plane.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -6,8 +6,6 @@ behind the proxy, a changing membership), the wait is site time, taken with ``ga
 Source: pve-http-server's behaviour as measured on a PVE 9.1.9 control plane.
 """
 
-from __future__ import annotations
-
 import hmac
 import random
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ The TLS handshake happens in the connection's thread, so that a client that stal
 in ``Answer``, not here.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

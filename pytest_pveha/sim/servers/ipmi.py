@@ -4,8 +4,6 @@ The socket is the caller's: whoever makes the port silent or alive again does so
 without power still has a talking BMC; only ``BmcBackend.acting`` decides whether a datagram may act at all.
 """
 
-from __future__ import annotations
-
 import logging
 import select
 import socket

@@ -3,8 +3,6 @@
 Command numbers, layouts and privileges: IPMI 2.0 rev. 1.1, chapters 20–33 and appendix G.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import struct
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Pure: bytes in, bytes out; no socket, no time of its own. Written from the IPMI 
 and shares nothing with the client under test.
 """
 
-from __future__ import annotations
-
 import hmac
 import secrets
 import struct

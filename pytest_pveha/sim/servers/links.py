@@ -3,8 +3,6 @@
 Formats: ip(8) of iproute2 6.15; Linux 6.17, drivers/net/bonding/bond_procfs.c.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pytest_pveha.sim.servers.facts import NodeFacts

@@ -1,7 +1,5 @@
 """The LUNs and iSCSI sessions that a node has, and the log of its timed reads."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Sources: nfs(5) and the kernel's fs/nfs/super.c (order of the options in /proc/mounts); /sys/class/iscsi_session.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

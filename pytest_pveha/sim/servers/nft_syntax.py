@@ -3,8 +3,6 @@
 Source: nft(8). Everything else is a syntax error, and a batch with an error changes nothing.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

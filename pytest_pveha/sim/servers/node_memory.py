@@ -1,7 +1,5 @@
 """What uses a node's memory. The format of arcstats is that of OpenZFS 2.3 (a kstat of named 64-bit values)."""
 
-from __future__ import annotations
-
 from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.world.model import SYSTEM_BYTES, Node
 

@@ -7,8 +7,6 @@ privilege before it looks for the datastore, so a wrong name is refused like a m
 compare it with the replies of a real 4.1.1.
 """
 
-from __future__ import annotations
-
 import hmac
 import re
 import ssl

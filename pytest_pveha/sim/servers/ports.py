@@ -9,8 +9,6 @@ Source: ip(7), IP_MINTTL; socket(7) and tcp(7), SO_ATTACH_FILTER, TCP_DEFER_ACCE
 tcp_v4_rcv (min_ttl), and Documentation/networking/filter.rst.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import errno

@@ -1,7 +1,5 @@
 """Runs the commands of a node's systemd units, with the same shell and commands that answer over SSH."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pytest_pveha.sim.servers.commands import COMMANDS

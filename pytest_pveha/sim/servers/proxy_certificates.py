@@ -1,7 +1,5 @@
 """The certificates that the nodes' API proxies show, before and after a renewal."""
 
-from __future__ import annotations
-
 import ssl
 import threading
 from collections.abc import Callable, Iterator, Mapping

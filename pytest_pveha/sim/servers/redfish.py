@@ -4,8 +4,6 @@ Written from DSP0266 (protocol) and DSP2046 (properties); shares nothing with th
 login, the service root does not (DSP0266, "Authentication"); a power command needs ConfigureComponents.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import contextlib

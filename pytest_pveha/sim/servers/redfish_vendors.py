@@ -5,8 +5,6 @@ iLO 5 2.72 of a DL385 Gen10 Plus, XCC 2.83 of an SR670 V2, and a Supermicro SYS-
 redfishdocs 676416d) and client code (fence-agents, sushy and Ironic drivers). None of them is a certain firmware.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 

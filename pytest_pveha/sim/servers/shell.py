@@ -4,8 +4,6 @@ Its grammar is in shell_syntax.py, its commands in ``commands/``. A running line
 time has to pass: over SSH a thread sleeps meanwhile, in a systemd unit the world's timeline goes on.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 from collections.abc import Callable, Generator, Mapping, Sequence

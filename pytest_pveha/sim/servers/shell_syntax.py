@@ -4,8 +4,6 @@ There is no expansion (except of a word ``$?``), no background, no substitution 
 doesn't support is an error, never done differently. Source: POSIX.1-2024, Shell Command Language, 2.3 and 2.7.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 from functools import lru_cache

@@ -4,8 +4,6 @@ One event loop in one thread serves all nodes. Keepalives and login timeouts are
 time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

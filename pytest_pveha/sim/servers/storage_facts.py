@@ -1,7 +1,5 @@
 """What a node reports about its storages, read from the world for both the API and the shell."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -4,8 +4,6 @@ Rules: pve-access-control 9.1.1 (AccessControl.pm, ``roles``; RPCEnvironment.pm,
 not modelled.
 """
 
-from __future__ import annotations
-
 from pytest_pveha.sim.spec import SiteSpec
 from pytest_pveha.sim.world import versions
 

@@ -3,8 +3,6 @@
 Source: pve-manager 9.2, PVE/VZDump.pm. The datastore doesn't get the new backups.
 """
 
-from __future__ import annotations
-
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world import identities
 from pytest_pveha.sim.world.core import Core

@@ -3,8 +3,6 @@
 A node's load is our own approximation: the mean of the shares of its processors and its memory that guests have.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from statistics import fmean, pstdev
 

@@ -1,7 +1,5 @@
 """The management network as nodes meet it: which BMC answers at which address, and to whom."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

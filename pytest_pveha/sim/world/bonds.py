@@ -1,7 +1,5 @@
 """Bonds of network cards, and which networks they still carry when a card has no link."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

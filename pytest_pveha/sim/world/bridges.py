@@ -3,8 +3,6 @@
 Sources: ip-link(8); pve-common 9.2.1, Network.pm, tap_plug.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from pytest_pveha.sim.world.configs import NETWORK, config_of

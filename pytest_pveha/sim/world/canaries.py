@@ -4,8 +4,6 @@ The program itself doesn't run here; a contract test shows that a guest can run 
 from when the guest lived, when its storage hung, and which writes a failover lost.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from dataclasses import dataclass, field

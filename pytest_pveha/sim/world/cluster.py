@@ -1,7 +1,5 @@
 """The layer of the cluster: what makes nodes one cluster."""
 
-from __future__ import annotations
-
 from pytest_pveha.sim.world.bonds import Bonds
 from pytest_pveha.sim.world.core import Core
 from pytest_pveha.sim.world.corosync import Corosync

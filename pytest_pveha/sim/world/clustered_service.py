@@ -1,7 +1,5 @@
 """A service whose members pass one address among them, as with VRRP or a leader's election."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND

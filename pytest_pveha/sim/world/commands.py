@@ -1,7 +1,5 @@
 """Commands for the CRM: one a line in a file, read once a round. Source: pve-ha-manager 5.2 (Manager.pm)."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.world import disarm, versions

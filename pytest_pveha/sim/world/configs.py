@@ -3,8 +3,6 @@
 The keys are those of qemu-server and pve-container of PVE 9.1 (official REST schema).
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import uuid

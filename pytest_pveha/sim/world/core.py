@@ -4,8 +4,6 @@ Parts are built on ``Core`` or on a layer above it (``Cluster``, then ``Hosting`
 need from above is an abstract method here, which ``World`` implements.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from abc import ABC, abstractmethod

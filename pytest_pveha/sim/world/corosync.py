@@ -6,8 +6,6 @@ written to the cluster file system until the new ring stands. Sources: corosync.
 9.1.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 from typing import TYPE_CHECKING

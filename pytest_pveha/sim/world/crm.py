@@ -5,8 +5,6 @@ it and still believes what it saw when it began. What a master does in its round
 pve-ha-manager 5.2 (CRM.pm); measured on a PVE 9.1.9 control plane.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.timeline import ScheduledEvent

@@ -1,7 +1,5 @@
 """Guests that boot on one node at the same time slow each other, for as long as their boots overlap."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 

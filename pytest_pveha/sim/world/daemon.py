@@ -1,7 +1,5 @@
 """What the two HA daemons have in common: their rounds, their state, and how they end."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 Source: pve-ha-manager 5.2 (Manager.pm); measured on a PVE 9.1.9 control plane: disarmed after 15 s, armed after 28 s.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.world.service import KEPT_WHEN_DISARMED, MOVING

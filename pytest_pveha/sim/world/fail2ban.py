@@ -4,8 +4,6 @@ That mode counts each connection that ends without a login (fail2ban 1.0.2, filt
 A ban outlasts a reboot.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND

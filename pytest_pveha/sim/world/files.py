@@ -6,8 +6,6 @@ Sources: ext4(5), commit; Linux Documentation/admin-guide/sysctl/vm.rst, dirty_e
 plane (``mkdir`` from two nodes at once, writes without quorum).
 """
 
-from __future__ import annotations
-
 import posixpath
 from dataclasses import replace
 from typing import TYPE_CHECKING

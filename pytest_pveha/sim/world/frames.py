@@ -1,7 +1,5 @@
 """The program with which test guests exchange raw frames, and the networks between them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final, NamedTuple

@@ -3,8 +3,6 @@
 Source: pve-ha-manager 5.2 (Manager.pm): in a master's third round, then in every sixth until it works.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.world import versions

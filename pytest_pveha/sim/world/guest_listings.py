@@ -4,8 +4,6 @@ Formats: systemd 257 and iproute2 6.15 in a Debian 13 container (tests/unit/hand
 follow Microsoft's manuals.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Final

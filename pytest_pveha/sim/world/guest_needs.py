@@ -3,8 +3,6 @@
 Each try is an event of the timeline, so the result doesn't depend on when somebody looks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """The programs of a guest's operating system, Linux or Windows, and what they print. The canary's is in canaries.py."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final

@@ -3,8 +3,6 @@
 Each system opens one port early and one at the end of its boot. ``GuestSpec.services`` adds others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final

@@ -4,8 +4,6 @@
 PVE 9.1.9 control plane). Larger memory adds the time that the migration network needs for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import timedelta

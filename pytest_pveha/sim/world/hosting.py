@@ -1,7 +1,5 @@
 """The layer of what runs on a cluster: units, storages and guests."""
 
-from __future__ import annotations
-
 from pytest_pveha.sim.world.canaries import Canaries
 from pytest_pveha.sim.world.cluster import Cluster
 from pytest_pveha.sim.world.guests import GuestActs

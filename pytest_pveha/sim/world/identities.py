@@ -1,7 +1,5 @@
 """What Proxmox VE 9.3 does with guests' identities and numbers (pve-guest-common: GuestIdentity.pm, GuestID.pm)."""
 
-from __future__ import annotations
-
 from base64 import b32encode
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ A round goes on until nothing changes, so that an acknowledged fence, the recove
 Source: pve-ha-manager 5.2 (Manager.pm); its test scenarios, replayed in tests/simulated/sim.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ Rounds are 10 s apart while active, 5 s while waiting or in maintenance. Its wor
 Sources: pve-ha-manager 5.2 (LRM.pm); measured on a PVE 9.1.9 control plane.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND

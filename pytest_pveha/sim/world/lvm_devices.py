@@ -6,8 +6,6 @@ device of the deleting node. Another node then can't activate a new volume with 
 Sources: Proxmox bug 4997; pve-storage 8.3.8 and 9.1.7, LVMPlugin.pm, lvcreate.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 Sources: pve-ha-manager 5.2 (Manager.pm); measured on a PVE 9.1.9 control plane.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.world import versions

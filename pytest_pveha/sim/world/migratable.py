@@ -3,8 +3,6 @@
 Sources: qemu-server 8.4.10 and 9.2.6 (QemuMigrate.pm; check_local_resources), pve-container 6.1.10 (LXC/Migrate.pm).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, NamedTuple

@@ -1,7 +1,5 @@
 """The world's data: nodes, guests, tasks, journal lines and the content of the cluster file system."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any

@@ -4,8 +4,6 @@ Filters are tables of chains as in nft; iptables' chains are one such table. The
 none. Sources: nft(8), iptables(8); ports: corosync.conf(5), mcastport plus link number, and pveproxy(8).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 

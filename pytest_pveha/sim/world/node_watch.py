@@ -5,8 +5,6 @@ saw a node online, so a new master waits its own 60 s. Sources: pve-ha-manager 5
 PVE 9.1.9 control plane.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 

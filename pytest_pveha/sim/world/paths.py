@@ -5,8 +5,6 @@ pvecm, network requirements). What a ring under strain logs, in the wording of c
 are late by three quarters of the timeout, retransmit lists, links that go down and come back.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from functools import partial

@@ -3,8 +3,6 @@
 Names of fields and of files in a snapshot: the public API viewer of Proxmox Backup Server 3.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from datetime import UTC, datetime

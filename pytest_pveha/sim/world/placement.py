@@ -5,8 +5,6 @@ highest use that the cluster would have, memory before processors and peaks befo
 Sources: pve-ha-manager 5.2 (Manager.pm, Usage/*.pm); PVE Administration Guide, "Cluster Resource Scheduling".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from math import sqrt

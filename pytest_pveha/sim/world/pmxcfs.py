@@ -5,8 +5,6 @@ when it starts, or returns to a quorate cluster. Taking an expired lock needs tw
 Sources: pve-cluster's pmxcfs, pve-ha-manager's Env/PVE2.pm; measured on PVE 9.1.9 and 9.2 control planes.
 """
 
-from __future__ import annotations
-
 from copy import deepcopy
 from typing import TYPE_CHECKING
 

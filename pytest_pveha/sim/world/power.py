@@ -6,8 +6,6 @@ its ring 2 s after that, the cluster file system and the API after 9 to 10 s, th
 control plane).
 """
 
-from __future__ import annotations
-
 import uuid
 from functools import partial
 from typing import TYPE_CHECKING

@@ -13,8 +13,6 @@ Sources: corosync-qdevice(8), corosync-qnetd(8), votequorum(5); corosync-qdevice
 and in qdevices/ corosync-qdevice.c, qdevice-votequorum.c, qnetd-algo-lms.c, qnetd-algo-ffsplit.c.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """The person at the rack: reads the pager's message, does the task after a while, and types the answer."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """Replace a guest with a clone under the same number, as Cluster API and CI runners do."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import TYPE_CHECKING
 

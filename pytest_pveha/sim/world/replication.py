@@ -8,8 +8,6 @@ Sources: pve-guest-common 6.0 (ReplicationState.pm: job_status, get_next_job, re
 switch_replication_job_target; Replication.pm), pve-manager 9.2 (API2/Replication.pm).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING

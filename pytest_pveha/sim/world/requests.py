@@ -3,8 +3,6 @@
 Wording: qemu-server and pve-container as of PVE 9.1; recorded task logs.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.world import identities

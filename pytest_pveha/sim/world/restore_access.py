@@ -4,8 +4,6 @@ Sources: pve-container 6.0.7 (API2/LXC.pm, create_vm), qemu-server 8.4.10 (QemuS
 pve-guest-common (GuestHelpers.pm, check_vnet_access; VLAN trunks are left out here).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 

@@ -6,8 +6,6 @@ removes its disks; one whose worker is killed leaves them, and its lock. Drives,
 QemuServer.pm. Containers: pve-container 6.1.10, API2/LXC.pm, LXC/Create.pm and LXC.pm.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

@@ -5,8 +5,6 @@ A rule is what the API shows: ``resources`` a comma list of sids, ``nodes`` a co
 tests.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import combinations

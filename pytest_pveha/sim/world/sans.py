@@ -4,8 +4,6 @@ All paths are in one group. A request on a silent path hangs until iscsid's ping
 (iscsid.conf; multipath.conf(5), fast_io_fail_tmo). Without a path, requests wait for no_path_retry checks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """The states of an HA service, and which count as work for its node. Source: pve-ha-manager 5.2, Tools.pm."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 
 from pytest_pveha.sim.world.model import Facts

@@ -1,7 +1,5 @@
 """The settings of a site that a run or a colleague may change, each under a name of its own."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 

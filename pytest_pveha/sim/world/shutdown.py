@@ -5,8 +5,6 @@ infinity). Steps as measured on a PVE 9.1.9 control plane: LRM asked after 4.6 s
 corosync 3 s later, the machine off 2 s after that.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

@@ -9,8 +9,6 @@ over TCP); iscsid.conf, node.session.timeo.replacement_timeout; TCP sends again 
 (RFC 6298), so a hard mount goes on at the first of these moments after the server is back.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

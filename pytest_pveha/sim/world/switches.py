@@ -3,8 +3,6 @@
 A network uses one switch, or several as a bond; then one running switch is enough.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -6,8 +6,6 @@ world's timeline; what it starts runs in the simulated shell. Sources: systemctl
 control plane). Wording: systemd 257.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol

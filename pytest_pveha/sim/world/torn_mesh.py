@@ -13,8 +13,6 @@ Measured on corosync 3.1.7 with three, four and five nodes, a token of 3.1 to 3.
   a message to the process group that was sent at the cut arrived 83 s later, after the heal.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from itertools import combinations
 

@@ -4,8 +4,6 @@ knet keeps a moving average of 2048 pings for each link (corosync.conf(5), knet_
 when no answer has come for half of the token timeout.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Protocol

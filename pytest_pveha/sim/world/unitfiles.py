@@ -3,8 +3,6 @@
 Sources: systemd.service(5), systemd.timer(5), systemd.time(7).
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from dataclasses import dataclass

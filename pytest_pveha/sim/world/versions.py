@@ -1,7 +1,5 @@
 """Features that some versions of Proxmox VE lack, as far as the HA manager and its API show them."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 RULES = (9, 0)

@@ -1,7 +1,5 @@
 """One node's view of the cluster, the only one that its API and shell read."""
 
-from __future__ import annotations
-
 import marshal
 from functools import cached_property
 from typing import TYPE_CHECKING, Any

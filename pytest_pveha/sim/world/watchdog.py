@@ -4,8 +4,6 @@ If a client dies without closing, or the multiplexer itself dies or halts, only 
 pve-ha-manager's watchdog-mux.c; measured on a PVE 9.1.9 control plane: 68 s from the cut of the network.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND

@@ -4,8 +4,6 @@ Planted defects change the world directly, so the witness compares states instea
 describes its lines.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager

@@ -5,8 +5,6 @@ and leaves the rest to the next round. The next round retries a guest that faile
 Source: pve-ha-manager 5.2 (LRM.pm, Resources/*.pm).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial

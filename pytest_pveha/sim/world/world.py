@@ -3,8 +3,6 @@
 It has no sockets, threads or wall time, so the same spec plays the same history. Only one thread may call it at a time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from http import HTTPStatus

@@ -3,8 +3,6 @@
 Only what ``heal_site`` wouldn't put right needs an undo of its own. Each is idempotent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import asdict, dataclass
 from functools import partial

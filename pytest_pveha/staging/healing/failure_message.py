@@ -1,7 +1,5 @@
 """The last message of a heal that failed: what went wrong, and which nodes and guests are down or away."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from pytest_pveha.errors import SiteError

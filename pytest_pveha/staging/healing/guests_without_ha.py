@@ -4,8 +4,6 @@ The boot starts those with ``onboot``. So a guest that ran without it must be st
 must be shut down.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace

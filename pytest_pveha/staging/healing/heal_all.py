@@ -4,8 +4,6 @@ This machine's register and the copies on the nodes tell what is left. The copie
 machine, or one whose folder is gone.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Heal what a killed run left: its open faults, then the site as found. Idempotent."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from contextlib import closing, contextmanager, suppress
 from functools import partial

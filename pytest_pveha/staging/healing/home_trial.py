@@ -1,7 +1,5 @@
 """Repeat a run's network trial before a heal brings production home."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from functools import partial
 

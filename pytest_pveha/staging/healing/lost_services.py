@@ -1,7 +1,5 @@
 """A service that our restart has lost keeps the cluster dirty, until it runs again or a person accepts its loss."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pytest_pveha.errors import HealFailed, SiteError

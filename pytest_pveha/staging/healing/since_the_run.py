@@ -1,7 +1,5 @@
 """What a heal must know from the run's journal, so that it undoes the run's work and nobody else's."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 

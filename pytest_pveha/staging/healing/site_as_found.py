@@ -1,7 +1,5 @@
 """Heal the site until it is as found: ask HA for what it doesn't do by itself, and wait."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from contextlib import suppress
 from dataclasses import replace

@@ -8,8 +8,6 @@ It survives SIGTERM: Jenkins sends that to all descendants of an aborted step, w
 (jenkinsci/jenkins 0108b593, hudson/util/ProcessTree.java, UnixProcess.killRecursively).
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

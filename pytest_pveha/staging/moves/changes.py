@@ -1,7 +1,5 @@
 """What a run changes for its tests as a whole. Each change is a value that suffices to undo it, however far it came."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass
 from typing import Any, ClassVar, Final

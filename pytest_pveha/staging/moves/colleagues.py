@@ -3,8 +3,6 @@
 The evidence is the task history of the guest's node, which is much longer than the cluster's list of recent tasks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from pytest_pveha.clock import SECOND

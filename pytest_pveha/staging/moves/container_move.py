@@ -3,8 +3,6 @@
 ``pct migrate --restart`` would kill a container that is slow to shut down (pve-container 6.1.10, LXC/Migrate.pm).
 """
 
-from __future__ import annotations
-
 from pytest_pveha.faults.safety.dead_man import ACT, DeadMen
 from pytest_pveha.handles import transcript
 from pytest_pveha.handles.cluster.cluster import GuestRow

@@ -3,8 +3,6 @@
 Only the guests that make room on a target are shut down before the moves.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import groupby
 

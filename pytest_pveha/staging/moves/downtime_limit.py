@@ -1,7 +1,5 @@
 """The downtime that the plan has announced for the guests that a run shuts down. It is a limit."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping
 

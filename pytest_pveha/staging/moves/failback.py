@@ -1,7 +1,5 @@
 """Decide whether HA may bring guests back to an emptied node by itself, now and if the runner is lost."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """See the boot of a restarted VM that has neither an agent nor a probe, by the first ARP packet that it sends."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final

@@ -1,7 +1,5 @@
 """Move guests with a fault's safeguards: a test guest goes first, all are watched, and the first harm ends it."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """The settings that would bring guests back to an emptied node too early. A run changes them, and restores them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 

@@ -1,7 +1,5 @@
 """Makes the comparisons that an interruption, a crash or a silent guest has left open."""
 
-from __future__ import annotations
-
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.moves.first_arp import hear_restarted
 from pytest_pveha.staging.moves.restarts import Restarts

@@ -1,7 +1,5 @@
 """Keep asking the guests that a run has moved or restarted, until it ends. A guest may freeze minutes later."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from typing import NamedTuple

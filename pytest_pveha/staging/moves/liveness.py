@@ -1,7 +1,5 @@
 """How we see that a guest works, whether or not the inventory lists it: by whatever responded before its move."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress

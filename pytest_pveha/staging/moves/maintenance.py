@@ -3,8 +3,6 @@
 The mode outlasts reboots and daemons' restarts. Sources: pve-ha-manager 5.2, Manager.pm, LRM.pm and CRM.pm.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

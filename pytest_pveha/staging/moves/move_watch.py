@@ -1,7 +1,5 @@
 """Watch one guest during and after its move: it must stay the same boot, and respond as it did before."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from pytest_pveha.clock import READ, SECOND, Deadline, Instant

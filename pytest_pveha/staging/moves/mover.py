@@ -1,7 +1,5 @@
 """Request what brings guests to their goals, step by step. No guest is ever stopped by force."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The changes that a run has yet to undo. Like a fault, each is in the journal and on the nodes before it is made."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 

@@ -3,8 +3,6 @@
 Like an undo, each is in the journal before its stop. So a heal or a later run can make the comparison.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from pytest_pveha.clock import SECOND

@@ -1,7 +1,5 @@
 """One guest's way from a node to another, and which guests go next so that a bad route harms only one."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Collection, Sequence

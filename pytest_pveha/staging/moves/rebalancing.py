@@ -5,8 +5,6 @@ load_balance). The versions may differ for days. Then the setting doesn't stay a
 every other run: it is recorded as accepted, and the next node's turn opens it again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Compares each production guest that we stop and start again with what it offered before."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace

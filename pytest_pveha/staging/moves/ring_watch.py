@@ -1,7 +1,5 @@
 """Read corosync's journals while guests migrate. A migration that fills its network can get a node fenced."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -3,8 +3,6 @@
 They migrate nothing, because nobody would watch that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from pytest_pveha.errors import PreflightRefused, SiteError

@@ -3,8 +3,6 @@
 Running production comes first, its place second, and test guests last. What can't be undone stays open.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace

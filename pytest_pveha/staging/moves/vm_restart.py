@@ -4,8 +4,6 @@ HA ignores the VM meanwhile, because its own relocation stops a VM by force that
 (pve-ha-manager 5.2, Resources/PVEVM.pm: migrate, shutdown).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

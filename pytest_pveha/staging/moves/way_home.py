@@ -1,7 +1,5 @@
 """Check a guest's move home again. Its node may have booted without something that it had when the guest left."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 

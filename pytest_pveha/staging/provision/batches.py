@@ -3,8 +3,6 @@
 They go on if the run is killed. Their folder tells the removal what still runs, and what a reset has cut short.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Mapping, Sequence

@@ -3,8 +3,6 @@
 Sources: qm(1), pct(1), pvesr(1), vzdump(1), and the REST schemas of 8.4 and 9.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace

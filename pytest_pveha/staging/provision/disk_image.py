@@ -1,7 +1,5 @@
 """The test guests' own disk, which each node builds from its own files with ``programs/guest_disk.pl``."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Which test guests a run creates, and where. Only reads."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence

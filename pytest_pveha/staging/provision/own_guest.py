@@ -1,7 +1,5 @@
 """One test guest, as it is planned. With the run's id, this is all that its removal needs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, fields
 from typing import Any, Final

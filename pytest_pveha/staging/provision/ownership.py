@@ -1,7 +1,5 @@
 """What a guest's number owns on the storages. The nodes are asked, because the API hides what our token may not see."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
 from functools import cache

@@ -4,8 +4,6 @@ Each round looks at the site and takes each guest's next step. Its configuration
 proof for everything else under its number. Nothing is purged: that would rewrite the site's backup jobs.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The site's own template for test guests: whether it will do, and what its clones keep."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 

@@ -3,8 +3,6 @@
 A run and a heal both use these, so that they bring guests home on the same terms.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 

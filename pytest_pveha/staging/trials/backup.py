@@ -3,8 +3,6 @@
 Sources: ``create_vm`` in qemu-server 9.2.6 (API2/Qemu.pm) and in pve-container 6.1.10 (API2/LXC.pm).
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple, Self

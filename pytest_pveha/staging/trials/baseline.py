@@ -1,7 +1,5 @@
 """Which results of earlier trials a node must show again, although production has changed since."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pytest_pveha.handles.guests.guest_devices import hardware

@@ -1,7 +1,5 @@
 """The cable trial: on an empty node, each member of the guests' bonds carries the network trial's frames alone."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Which trials a site needs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from importlib import import_module
 from pkgutil import iter_modules

@@ -4,8 +4,6 @@ The guests send all the time, and we don't know to the second when the member ca
 long as that time, a frame that was sent within it has arrived.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

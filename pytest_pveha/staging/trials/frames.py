@@ -1,7 +1,5 @@
 """The network trial: a test guest on each node exchanges raw frames with the others, by ``programs/frames.pl``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ Each step takes several guests side by side. Sources: qemu-server 9.2.6 (CLI/qm.
 pve-container 6.1.10 (CLI/pct.pm).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Test guests with production's kinds of hardware boot on one node after another, and migrate between them."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import product

@@ -4,8 +4,6 @@ A test guest copies the combination of one real guest. A mixture might fail for 
 Sources: qm.conf(5), pct.conf(5).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Hashable, Iterator, Mapping, Set
 from dataclasses import dataclass, replace

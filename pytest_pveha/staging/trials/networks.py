@@ -1,7 +1,5 @@
 """Which networks production uses or will use, and on which nodes a test guest may join each. Only reads."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Collection, Iterator, Mapping

@@ -1,7 +1,5 @@
 """The production guests that a test guest can resemble, and the nodes on which they may have to boot."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Iterator
 from dataclasses import dataclass, replace
 

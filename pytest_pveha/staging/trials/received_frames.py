@@ -3,8 +3,6 @@
 Silence is normal in a routed network, so it fails a node only if something shows that frames should pass.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import combinations

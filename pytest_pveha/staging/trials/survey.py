@@ -1,7 +1,5 @@
 """One reading of the site for trials: production's guests, and the room for ours. Only reads."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Sequence
 from functools import cached_property

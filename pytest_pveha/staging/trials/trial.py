@@ -1,7 +1,5 @@
 """What a kind of trial is. Each is a subclass in a file of this package, and ``trials.catalogue`` finds it."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from typing import ClassVar, Self

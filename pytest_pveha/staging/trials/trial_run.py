@@ -1,7 +1,5 @@
 """What a trial does with its guests. They are never under HA, and last no longer than the trial."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, Protocol
 

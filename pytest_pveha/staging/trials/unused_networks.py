@@ -1,7 +1,5 @@
 """The networks that the trial tries although no guest may use them yet, as on a new cluster. Only reads."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from pytest_pveha.handles.guests.guest_devices import NicLink

@@ -1,7 +1,5 @@
 """Who must heal after each blow, and what must be true then. It is the same for a real process and for a fork."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager

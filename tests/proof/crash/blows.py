@@ -1,7 +1,5 @@
 """Where a run can be struck, and what strikes it there."""
 
-from __future__ import annotations
-
 import signal
 import traceback
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """The cells of the kill matrix: a run, the point at which it is struck, and the way."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Reads from the simulator's own record for how long a struck run left its site broken."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pytest_pveha.clock import SECOND

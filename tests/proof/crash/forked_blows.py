@@ -3,8 +3,6 @@
 ``play`` starts this module in a process that holds the run and its site (tests/support/in_process).
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import sys

@@ -3,8 +3,6 @@
 After the interruption, the administrator types what the commands print.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -3,8 +3,6 @@
 ``play`` runs in the process of a lasting site (tests/support/lasting_site.py).
 """
 
-from __future__ import annotations
-
 import json
 import os
 import pickle

@@ -1,7 +1,5 @@
 """Strike a run that has real sockets, a real supervisor, and a process that kill -9 really ends."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

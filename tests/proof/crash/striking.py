@@ -6,8 +6,6 @@ It writes the site's time into that file. With STRIKE_FAULT=power-cut-2 the line
 STRIKE_TEXT it must contain that text. With STRIKE_SPOILS=FILE somebody has just broken off editing that file.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -3,8 +3,6 @@
 ``INTERRUPTIONS=3,19`` plays these seeds instead of the kept ones.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack

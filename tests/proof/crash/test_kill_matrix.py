@@ -3,8 +3,6 @@
 The healer is the run itself, its supervisor, the nodes' dead-man timers, or ``pveha heal``.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -3,8 +3,6 @@
 ``CRASH_SEED=7`` draws other points, and ``CRASHES=3,19`` plays only some of them.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 from functools import partial

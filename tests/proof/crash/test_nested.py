@@ -1,7 +1,5 @@
 """Faults inside of faults."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Runs that are struck with real sockets, a real supervisor and a real kill -9."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,7 +1,5 @@
 """What guards the site while something is broken, each seen to act on the simulated site."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator

@@ -4,8 +4,6 @@
 the administrator notices that.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """BMCs that are late, slow, busy or closed to the nodes, and Ctrl-C while such a BMC has cut the power."""
 
-from __future__ import annotations
-
 import signal
 from dataclasses import dataclass
 from pathlib import Path

@@ -3,8 +3,6 @@
 Each option has its own lot for each seed, and the best lot wins. So a new option changes only the cases that take it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace

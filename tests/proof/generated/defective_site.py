@@ -4,8 +4,6 @@ The owner types only the printed commands, each on the node that it names. For m
 figure and no more.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, replace
 from random import Random

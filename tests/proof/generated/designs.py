@@ -1,7 +1,5 @@
 """Blocks that the owner leaves out, unusual designs, and dangers that only the cluster itself shows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from copy import deepcopy
 from dataclasses import dataclass, replace

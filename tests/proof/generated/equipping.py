@@ -1,7 +1,5 @@
 """An owner installs on a stock site exactly what ``pveha check`` names. Then no test may lack a prerequisite."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """The customer's first acceptance on a lived-in site. The owner edits nothing, and types only what was printed."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -4,8 +4,6 @@ Init and plan reach the simulator like a real cluster, in real time. The nights 
 the copy that ``pveha simulate`` makes, with the site's true ``simulator`` block in place of the guessed one.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

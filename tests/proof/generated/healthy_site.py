@@ -13,8 +13,6 @@ Don't leave out what the product can't handle: that is what these sites are ther
 other sites.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass, field

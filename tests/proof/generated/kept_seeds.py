@@ -1,7 +1,5 @@
 """The seeds that every proof plays. ``kept_seeds.txt`` has a line for each: ``SEED | DESCRIPTION``."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 FILE = Path(__file__).with_suffix(".txt")

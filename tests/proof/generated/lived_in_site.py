@@ -10,8 +10,6 @@ that and shortened it. Guests have services that start late, don't survive a res
 have a firewall that hides every port. Nothing else is arranged.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from dataclasses import dataclass, replace

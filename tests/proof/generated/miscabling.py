@@ -1,7 +1,5 @@
 """Changes the switch ports of a running simulated site."""
 
-from __future__ import annotations
-
 from pytest_pveha.sim.defects.site import Site
 from pytest_pveha.sim.world.model import Node
 from pytest_pveha.sim.world.world import World

@@ -5,8 +5,6 @@ beginning of the site. A mishap writes ``mishap`` into the simulator's record wh
 once in a case, even if a later command starts the site anew.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from contextlib import suppress

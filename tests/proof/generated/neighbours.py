@@ -5,8 +5,6 @@ Only a node that can't be emptied without applying a VM's cloud-init changes mus
 Slow boots behind an early agent, and shared LVM on version 8, are part of the drawn sites themselves.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """What the command of an update does to a simulated node: it brings a higher version, and perhaps a regression."""
 
-from __future__ import annotations
-
 from functools import wraps
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What must hold on healthy sites besides the promises. Each property yields a sentence for each violation."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import replace

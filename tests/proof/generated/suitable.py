@@ -1,7 +1,5 @@
 """Which tests, planted defects and regressions make sense on a generated site."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pytest_pveha.sim.defects import DEFECTS

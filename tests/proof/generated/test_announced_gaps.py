@@ -3,8 +3,6 @@
 ``test_lived_in_sites.py`` has the sites that keep the inventory of ``init``.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.proof.generated.healthy_site import draw

@@ -1,7 +1,5 @@
 """From the inventory that ``pveha init`` writes, the acceptance names a miscabled bond member, and no healthy one."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ By default the kept seeds are played. SEEDS=N or SEEDS=FIRST-LAST plays those in
 night leaves out the seeds of the other commands. SEEDS_OF=bmcs keeps those that cut power at odd BMCs.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

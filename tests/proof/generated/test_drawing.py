@@ -1,7 +1,5 @@
 """How cases are drawn, and what becomes of one that fails."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import cache
 from pathlib import Path

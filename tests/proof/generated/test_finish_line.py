@@ -1,7 +1,5 @@
 """On a healthy site, the commands that ``pveha acceptance`` prints lead to a complete acceptance."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

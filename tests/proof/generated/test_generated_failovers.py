@@ -1,7 +1,5 @@
 """The model of a failover against the simulator's HA manager, for each node of generated sites. No run is needed."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

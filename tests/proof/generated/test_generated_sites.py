@@ -4,8 +4,6 @@ SEEDS=FIRST-LAST or SEEDS=N names the sites, and PRESET=quick or PRESET=night th
 second night, and NIGHTS=0 only plans. PRODUCTION=once or PRODUCTION=all replaces the `spare` that init writes.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

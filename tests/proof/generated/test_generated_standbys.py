@@ -4,8 +4,6 @@ The runbook is followed on a fork of the site. Each guest that the record calls 
 no later than the record says. A guest without a flaw that is back in good time is proven.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import dataclass, field

@@ -6,8 +6,6 @@ SEEDS=N or SEEDS=FIRST-LAST names the sites. With PROOF_TABLES=FOLDER, each site
 FOLDER/lived-in.jsonl. KEEP_SITES=FOLDER keeps the files of every site.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -3,8 +3,6 @@
 SEEDS=N or SEEDS=FIRST-LAST names the sites.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.proof.generated.defective_site import DEFECTS, draw, repair

@@ -8,8 +8,6 @@ Two more can't be played: an LRM that hangs if it is updated during a migration 
 which corosync corrupts messages when members change (corosync 3.1.5-pve2).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """The sites on which planted defects show, by the names that the defects give them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any

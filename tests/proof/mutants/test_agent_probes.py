@@ -1,7 +1,5 @@
 """Guests with an ``agent`` probe in whole runs: it is asked, and what it says counts."""
 
-from __future__ import annotations
-
 from itertools import groupby
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What was tried on one node or guest is not called proven of each."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support import whole_run

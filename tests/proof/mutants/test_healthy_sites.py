@@ -1,7 +1,5 @@
 """Without a defect the same tests accept the site: it is defects that make them fail."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Without HA resources the CRM is idle. That isn't broken."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A guest that was recovered is the guest that it was: no template, no empty web server, none with a broken disk."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.proof.mutants.sites import SITES

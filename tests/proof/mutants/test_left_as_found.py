@@ -1,7 +1,5 @@
 """What a run did not do and may have brought about is told: how the site was left, against how it was found."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

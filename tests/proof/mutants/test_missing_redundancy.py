@@ -1,7 +1,5 @@
 """Whole runs on sites that can't survive the loss of a network: its tests don't apply, and the question says why."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

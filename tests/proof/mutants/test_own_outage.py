@@ -1,7 +1,5 @@
 """A run against a site with a user's own defect: it is caught like any other, and its errors end the run in order."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulated.sim.test_own_defects import EXAMPLE

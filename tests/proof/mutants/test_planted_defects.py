@@ -1,7 +1,5 @@
 """The tool can fail: every planted defect is caught by the tests that its definition names, with verdict and cause."""
 
-from __future__ import annotations
-
 import re
 from itertools import chain
 from pathlib import Path

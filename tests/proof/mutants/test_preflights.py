@@ -1,7 +1,5 @@
 """What stands before a fault beside the interlock: each refusal in the code has a run, or a test, that shows it."""
 
-from __future__ import annotations
-
 import ast
 import os
 import re

@@ -1,7 +1,5 @@
 """An HA guest without an agent or a port refuses no test. Its process is observed, and that is never called more."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -3,8 +3,6 @@
 How a refusal is told at the end of a run of pytest's is shown by ``ha-disarmed`` in test_planted_defects.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """Which regressions of real updates a run finds that spares production."""
 
-from __future__ import annotations
-
 import inspect
 import json
 

@@ -4,8 +4,6 @@ Each is planted on all nodes, and only on pve1. That node has the affected guest
 What the job misses, its record must name.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

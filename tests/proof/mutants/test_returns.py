@@ -1,7 +1,5 @@
 """What shows only after a node's return is judged, too: its size, its LRM, and the speed of the guests at home."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What a healthy site's design rules out is not applicable: the plan says so, and it is neither refused nor proven."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Planted defects of the platform are still caught by a run that spares production."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

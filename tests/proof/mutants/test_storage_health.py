@@ -1,7 +1,5 @@
 """``storages.NAME.healthy``: no node is lost while a storage resyncs."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

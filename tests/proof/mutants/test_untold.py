@@ -1,7 +1,5 @@
 """What the interlock cannot be told it refuses; and what it says of sites that changed after the gate was passed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any

@@ -1,7 +1,5 @@
 """The tool can fail without a planted defect: what is wrong with the way a site is laid out or described is found."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

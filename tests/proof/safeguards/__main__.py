@@ -1,7 +1,5 @@
 """Remove each safeguard of the table from a copy of the checkout, and show that its quick test fails."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

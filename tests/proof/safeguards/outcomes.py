@@ -1,7 +1,5 @@
 """A plugin that records how each case ends, and tells a failed test from one that couldn't run."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Generator

@@ -1,7 +1,5 @@
 """One destructive test on an in-process site, with the real consent, interlock and healing, but without probes."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from unittest.mock import MagicMock, patch
 

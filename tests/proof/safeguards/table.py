@@ -1,7 +1,5 @@
 """The table of removals in ``removals.toml``."""
 
-from __future__ import annotations
-
 import tomllib
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Each fault passes the consent and the interlock, is recorded before it begins, is watched, and is undone."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.errors import DeadManFired, HarmSeen, Interrupted, PreflightRefused, UnsafeTarget

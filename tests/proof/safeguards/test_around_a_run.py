@@ -1,7 +1,5 @@
 """A run has its site to itself, begins only on a healed one, and ends in time. A failure cancels riskier tests."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from pathlib import Path
 from types import SimpleNamespace

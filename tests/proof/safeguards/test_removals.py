@@ -1,7 +1,5 @@
 """The table of removals fits today's code and tests, and only a failed quick test counts as noticing one."""
 
-from __future__ import annotations
-
 import ast
 import shutil
 from dataclasses import replace

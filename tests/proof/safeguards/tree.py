@@ -1,7 +1,5 @@
 """A throw-away copy of the checkout, in which safeguards are removed and quick tests run."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Decide whether the named tests notice their removals, and print a line for each."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from tests.proof.safeguards.outcomes import FAILED, PASSED

@@ -1,7 +1,5 @@
 """Every planted defect against every test: each run ends with a verdict, and never on a dirty site."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import asdict
 from pathlib import Path

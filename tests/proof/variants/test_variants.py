@@ -1,7 +1,5 @@
 """On a healthy site no test is red, whatever its shape: each is played as a whole run, as a person starts it."""
 
-from __future__ import annotations
-
 import ast
 import importlib
 import inspect

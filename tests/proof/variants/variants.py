@@ -4,8 +4,6 @@ Each test needs one site here on which it applies.
 Sites that differ only in size, version or rules: tests/proof/generated.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import time

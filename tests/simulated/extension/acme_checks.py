@@ -1,7 +1,5 @@
 """An example of a readiness check: it refuses destructive tests while an outlet is off."""
 
-from __future__ import annotations
-
 from pytest_pveha.api import Answer, Observer, check, no, yes
 
 

@@ -1,7 +1,5 @@
 """An example of a driver: a PDU that switches its outlets by HTTP."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 import requests

@@ -1,7 +1,5 @@
 """A project of somebody's with a package of their own, as it is when that is installed."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """A site's own fault, in a package of its own, is planned, made, judged and healed like ours."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

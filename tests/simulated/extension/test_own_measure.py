@@ -1,7 +1,5 @@
 """A run that used a site's own measure is judged again with its package, and never called forged without it."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """No copy starts unless its node's kernel shows that each of its NICs is on a closed bridge."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A copy beside its original gets a link only on a bridge that is seen to be closed. Otherwise its links stay down."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 from dataclasses import asdict, replace
 

@@ -1,7 +1,5 @@
 """Maintenance that ends before the node is empty: its LRM would stay in that state, and is led out of it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

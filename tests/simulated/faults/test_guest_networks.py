@@ -1,7 +1,5 @@
 """Whole runs that take a cable or a switch away, on an inventory without probes, as `pveha init` writes it."""
 
-from __future__ import annotations
-
 import json
 from textwrap import indent
 from typing import Any

@@ -1,7 +1,5 @@
 """A person who was asked to pull a cord, and nobody knows whether they will: the site is dirty until somebody says."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

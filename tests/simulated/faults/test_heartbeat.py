@@ -1,7 +1,5 @@
 """The nodes undo a fault five minutes after the test machine's last sign, and never while a healthy run needs it."""
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """A power cut is timed, healed and undone by dead-men, however late, slow or busy the BMC is."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

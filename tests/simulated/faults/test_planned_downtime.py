@@ -1,7 +1,5 @@
 """Faults of planned downtime against the simulated site: what they undo by themselves, and what they refuse."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.errors import PreflightRefused

@@ -1,7 +1,5 @@
 """Sites without BMCs lose a node by what they have: a PDU, an operator, or isolation."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Restores on an in-process simulated cluster: which volumes the copy gets, and which its undo may delete."""
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from typing import Any, cast
 

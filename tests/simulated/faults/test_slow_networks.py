@@ -1,7 +1,5 @@
 """Slow and full networks on a simulated site: refusals, consent, and strong values."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The simulator replies as a cluster in use does, and the handles read that."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any, cast
 

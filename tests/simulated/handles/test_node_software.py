@@ -1,7 +1,5 @@
 """Which packages, NICs and Ceph daemons we record of a node."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """What the product reads on a simulated node: containers, their processes, and timers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import cast
 

@@ -1,7 +1,5 @@
 """A schedule's longest interval comes from the runs that the cluster lists for it."""
 
-from __future__ import annotations
-
 import math
 from datetime import UTC, datetime
 from functools import cache

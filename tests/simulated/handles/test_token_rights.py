@@ -1,7 +1,5 @@
 """What the product makes of an API that shows our token a part only: it can't tell, and says which right is missing."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The rules of an inventory and its consent, applied to the guests that the cluster has now."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """What a run takes for the site's present state, on the simulated site, while the cluster tells an old one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

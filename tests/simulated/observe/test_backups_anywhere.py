@@ -1,7 +1,5 @@
 """Backups count on whichever storage they are."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """Other people work on the cluster while a run is on it: what they do is told, and makes the site not dirty."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.connect import connect

@@ -1,7 +1,5 @@
 """How long it takes to ask every BMC from every other node, in site time."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

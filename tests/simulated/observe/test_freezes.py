@@ -1,7 +1,5 @@
 """An agent that is busy with Proxmox's work says nothing about its guest, but only for as long as that may take."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import groupby
 

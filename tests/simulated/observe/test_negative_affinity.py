@@ -1,7 +1,5 @@
 """A negative node affinity allows all other nodes, and a rule with an unknown setting is never read as usual."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any, cast
 

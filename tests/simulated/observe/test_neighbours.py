@@ -1,7 +1,5 @@
 """A guest that others have replaced, and a storage without guests that goes off, are nothing to heal or to reject."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.clock import SECOND

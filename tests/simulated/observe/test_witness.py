@@ -1,7 +1,5 @@
 """A surviving node is asked often enough while the test waits for dead ones."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.proof.mutants.sites import guests_on

@@ -1,7 +1,5 @@
 """A pytest plugin that writes a plan's decisions, by their codes, into the file that DECISIONS names."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A project of somebody's with suites of its own, and pytest run in it as a person would, in a process of its own."""
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The last screen of an acceptance that a defect has ended."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.lasting_site import lasting_site

@@ -1,7 +1,5 @@
 """On simulated sites, the tests that a plan grants are the tests that run."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from dataclasses import replace

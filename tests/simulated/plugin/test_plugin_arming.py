@@ -4,8 +4,6 @@ The site is a simulated one in real time, described as if it were somebody's. Wh
 log of the truth, which no run can write.
 """
 
-from __future__ import annotations
-
 import json
 import tempfile
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A destructive run on a site described as real, with one thing wrong: one clear line, and nothing is broken."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """A new user's first tests: the four fixtures and plain asserts, in a folder without a configuration."""
 
-from __future__ import annotations
-
 import html
 import shutil
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A campaign on the command line: what it draws from, what it refuses, and where it stops."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace

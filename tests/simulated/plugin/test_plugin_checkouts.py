@@ -1,7 +1,5 @@
 """Two checkouts of one user have a simulated site each, though both call it the same."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """An update that makes the site slower is named, although every objective is still met."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Every destructive run asks all checks of “Nothing in the configuration prevents a failover”."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from types import SimpleNamespace

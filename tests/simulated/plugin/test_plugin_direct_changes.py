@@ -1,7 +1,5 @@
 """Whole runs of tests that change the site by a handle's method."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

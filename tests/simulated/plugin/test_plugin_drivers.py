@@ -1,7 +1,5 @@
 """A driver and a readiness check of an installed package, in a run on a simulated site: the example of the how-to."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Whole runs on a simulated site whose nodes are switched by a fence agent, which only this machine has."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A disk that is full or read-only: the site is healed, one message says what is missing, and it can be made up for."""
 
-from __future__ import annotations
-
 import json
 import os
 

@@ -1,7 +1,5 @@
 """What earlier runs left is known to the next: how long it will take, what is proven, whether it was repeated."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

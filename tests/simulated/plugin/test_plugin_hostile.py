@@ -1,7 +1,5 @@
 """What a site calls its things is data: on the terminal, in the pages, in JUnit, in the shell, and on the disk."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from html.parser import HTMLParser

@@ -1,7 +1,5 @@
 """Which tests a run takes: by ``--pveha-within``, and by the words of ``needs``."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

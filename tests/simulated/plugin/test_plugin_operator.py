@@ -1,7 +1,5 @@
 """A person is asked in the middle of a run: typed on its terminal, answered from another one, or not at all."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The end of each run updates the page of all sites, and ``pveha due`` knows what that run proved and found."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A readiness check is one function in one file, and is asked wherever checks are asked."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A rule for every test, its watcher, an audit and a command of the simulator are each one new file."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that a site writes for itself, with ``node.host`` and ``run.confirm``."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

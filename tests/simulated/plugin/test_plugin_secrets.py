@@ -1,7 +1,5 @@
 """Canary secrets everywhere, and all said as loudly as it goes: none is in anything that a run leaves or shows."""
 
-from __future__ import annotations
-
 import base64
 import os
 import re

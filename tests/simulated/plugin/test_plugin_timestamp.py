@@ -1,7 +1,5 @@
 """A run asks the timestamp authority that its inventory names, and isn't broken if it doesn't answer."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Runs with test guests treat production as they were told to, by the simulator's own record."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

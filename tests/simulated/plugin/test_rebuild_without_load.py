@@ -1,7 +1,5 @@
 """Where the load isn't granted or possible, the test of a rebuild is accepted as before, and says how to get it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A consent without ``site_reset`` gives a whole run, which names what it leaves out and how to ask for it."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.terms.left_out import RESET_NOT_GRANTED

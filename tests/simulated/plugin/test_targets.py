@@ -1,7 +1,5 @@
 """Tests get targets that have what they need, and that the consent grants."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """The checks of a site's design, asked of simulated sites without a run."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

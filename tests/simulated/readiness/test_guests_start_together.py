@@ -1,7 +1,5 @@
 """HA starts a failed node's guests at once: the warning about `startup`, and what the outlook says of their company."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

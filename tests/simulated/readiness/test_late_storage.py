@@ -1,7 +1,5 @@
 """The warning of a storage that may return too late after a power outage."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

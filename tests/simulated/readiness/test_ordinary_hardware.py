@@ -1,7 +1,5 @@
 """What the checks say of SANs, networks and guests at work, as the simulator plays them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any, cast
 

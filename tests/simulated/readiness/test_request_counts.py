@@ -1,7 +1,5 @@
 """Reading a site takes at most two requests for each guest and sixty for each node. `make bench` has larger sites."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support import large_sites, whole_run

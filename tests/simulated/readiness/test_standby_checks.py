@@ -1,7 +1,5 @@
 """A standby as administrators set one up: what its checks find, which backup it restores, and what it drafts."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What logs warn of refuses no fault. Known patterns are warnings, and unknown errors are listed."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support import whole_run

@@ -1,7 +1,5 @@
 """A campaign is reproducible: same seed and site, same journal; one step of it can be played alone."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from functools import cache

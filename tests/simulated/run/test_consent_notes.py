@@ -1,7 +1,5 @@
 """A reused number inherits no permission, although no run has seen its former guest."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """A consent's id or name allows only the guest that it was given for."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta

@@ -3,8 +3,6 @@
 This file is also the plugin that counts.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

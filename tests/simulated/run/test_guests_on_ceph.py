@@ -1,7 +1,5 @@
 """Whom a fault of Ceph reaches, and which test guest measures that."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """A plan neither stops a guest of ``--keep-running``, nor proposes a consent that would allow that."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path

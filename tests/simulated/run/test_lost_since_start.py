@@ -1,7 +1,5 @@
 """A running HA guest that has lost what its next start needs may stay down, in a run's outlook and in a record."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

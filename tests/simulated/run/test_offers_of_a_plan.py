@@ -1,7 +1,5 @@
 """A plan offers a shutdown only if that lets a node be emptied. Otherwise it says how much memory is missing."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from math import ceil
 from types import SimpleNamespace

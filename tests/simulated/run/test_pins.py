@@ -1,7 +1,5 @@
 """Which node is emptied for a test, and which stops a new consent asks for."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Which guests must not crash after one has lost acknowledged writes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

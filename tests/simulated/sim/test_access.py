@@ -3,8 +3,6 @@
 Compared with Perl's own ``roles`` and ``permissions`` on random roles and paths: no difference was found.
 """
 
-from __future__ import annotations
-
 from pytest_pveha.sim.world.access import NO_ACCESS, AccessControl
 
 USER = "pveha@pve"

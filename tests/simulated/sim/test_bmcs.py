@@ -1,7 +1,5 @@
 """The BMCs of a whole simulated site, by both protocols, with everything that can be odd about them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What ``ceph ... -f json`` and PVE's API say of the simulated Ceph: shapes, what is left out at zero, and refusals."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

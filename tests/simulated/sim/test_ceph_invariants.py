@@ -1,7 +1,5 @@
 """What must hold of the simulated Ceph whatever is done to it: Hypothesis breaks and mends it in any order."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

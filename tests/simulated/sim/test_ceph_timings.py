@@ -1,7 +1,5 @@
 """What a failure of Ceph costs, second by second: each row of what was measured on a real one (real-daemons.md, 3)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

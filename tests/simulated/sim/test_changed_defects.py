@@ -1,7 +1,5 @@
 """A simulated site that still runs doesn't keep a defect that the inventory no longer has."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A guest's signed time holds whenever its node returns, and isn't far above the worst case."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

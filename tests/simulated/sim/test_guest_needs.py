@@ -1,7 +1,5 @@
 """Simulated services wait for what they need or give up, boots slow each other, and copies meet only when connected."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from dataclasses import replace
 

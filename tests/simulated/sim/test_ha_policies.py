@@ -1,7 +1,5 @@
 """Nodes that go down in good order, maintenance, disarming: what each policy promises, with the measured times."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.ha_kit import Site, guest

@@ -1,7 +1,5 @@
 """Rules, groups and placement: where services go, stay and return to."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -4,8 +4,6 @@ A test named ``test_basicN`` is a scenario of pve-ha-manager's own regression te
 clock is another. A test named ``test_rule_N`` holds for any phase of the daemons' rounds: it is played with many seeds.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.clock import SECOND

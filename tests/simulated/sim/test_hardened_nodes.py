@@ -1,7 +1,5 @@
 """Simulated nodes with fail2ban, Proxmox's firewall, a strict umask, or an sshd that forwards nothing."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.wire.ssh import PRELUDE

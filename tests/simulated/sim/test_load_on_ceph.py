@@ -1,7 +1,5 @@
 """The simulated ``rbd`` and load answer as the real ones did (tests/daemons/test_ceph_load.py)."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

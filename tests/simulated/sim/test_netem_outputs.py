@@ -1,7 +1,5 @@
 """The simulator's tc and corosync counters read like those of a real node (tests/daemons/test_netem.py)."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

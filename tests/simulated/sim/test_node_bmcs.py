@@ -1,7 +1,5 @@
 """ipmitool on a node: to its own BMC and to any other's."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.sim.world.bmcs import BmcLogin

@@ -1,7 +1,5 @@
 """A node that panics, hangs, or loses what feeds its watchdog: what restarts it, and when."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What a node's shell writes: on its own disk, in memory, and in the cluster file system."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.servers_kit import PlayingGate, shell, small_site, told

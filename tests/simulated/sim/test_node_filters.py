@@ -1,7 +1,5 @@
 """Packet filters on nodes: what they part, what they leave, and what the tools show of them."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

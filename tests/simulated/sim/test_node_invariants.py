@@ -1,7 +1,5 @@
 """What holds in every history of nodes that are parted, whose daemons are stopped, killed and stood still."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st

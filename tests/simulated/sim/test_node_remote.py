@@ -1,7 +1,5 @@
 """A whole site as a client reaches it: input over SSH, units that run while nobody is there, our own cable pulled."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """What a person types on a node about storages and replication, and what is printed: the formats of the real tools."""
 
-from __future__ import annotations
-
 import re
 
 from pytest_pveha.handles.storage import replication, storages

@@ -1,7 +1,5 @@
 """systemd of a node: timers that fire, units that survive a boot or do not, and what daemons mean to the cluster."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

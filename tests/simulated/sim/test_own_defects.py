@@ -1,7 +1,5 @@
 """Defects that users write: what the page promises them is what the simulated site has, and errors name the line."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The simulated site compares its ports after each command line, unless the line only polls."""
 
-from __future__ import annotations
-
 import shlex
 
 import pytest

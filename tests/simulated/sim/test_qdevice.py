@@ -1,7 +1,5 @@
 """The quorum device: who gets its vote, and when. Times and letters as measured on corosync 3.1.7 with ffsplit."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

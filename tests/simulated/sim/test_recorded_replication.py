@@ -1,7 +1,5 @@
 """Replication to two targets through a failover and back: the simulator beside a real control plane with ZFS."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -4,8 +4,6 @@
 digests and dates differ from site to site and are compared by kind; everything else must be the same.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

@@ -5,8 +5,6 @@
 the same things must happen, in the same order, each within ten seconds of its time.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Callable

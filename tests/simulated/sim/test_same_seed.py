@@ -1,7 +1,5 @@
 """The same seed gives the same journal, byte for byte but for what is declared volatile."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

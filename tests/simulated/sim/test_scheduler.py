@@ -1,7 +1,5 @@
 """Time passes only when nobody has anything to do, and never for the dead."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

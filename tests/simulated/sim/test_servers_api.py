@@ -1,7 +1,5 @@
 """The nodes' REST API over real HTTPS."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import os

@@ -1,7 +1,5 @@
 """The HA part of the REST API: what it takes, what it refuses and in which words, on PVE 9 and on PVE 8.4."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The simulated BMC, driven by the clients that other people wrote: ipmitool and pyghmi."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import socket

@@ -1,7 +1,5 @@
 """Ports that are open, refusing or silent."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

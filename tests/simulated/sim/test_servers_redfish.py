@@ -1,7 +1,5 @@
 """The simulated Redfish service as any client meets it: paths, logins, sessions, refusals, makers' habits."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 import json

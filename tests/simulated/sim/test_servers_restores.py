@@ -1,7 +1,5 @@
 """Restores by the simulated REST API: what each call needs, changes and refuses; and the backup server's login."""
 
-from __future__ import annotations
-
 import socket
 from typing import Any, cast
 from urllib.parse import quote

@@ -1,7 +1,5 @@
 """The nodes' SSH servers and the shell behind them."""
 
-from __future__ import annotations
-
 import base64
 import io
 import logging

@@ -1,7 +1,5 @@
 """Services of the HA manager: failed starts, retries, relocation, error, requests, and recovery without a node."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

@@ -1,7 +1,5 @@
 """Two nodes that don't hear each other while all others hear both: what corosync 3.1.7 did, and what follows for HA."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.sim.world.network import IN, OUT, Chain, FirewallRule, FirewallTable

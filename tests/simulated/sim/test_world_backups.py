@@ -1,7 +1,5 @@
 """The simulated backup server and what is restored from it: what stands where, when, and after whatever broke it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

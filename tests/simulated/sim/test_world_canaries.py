@@ -1,7 +1,5 @@
 """What a ledger's program writes in simulated guests, asked by API and by pct, read as the product reads it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from itertools import pairwise

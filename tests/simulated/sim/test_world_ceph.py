@@ -1,7 +1,5 @@
 """The simulated Ceph as it is asked over REST: what it says follows from which OSDs, mons and managers are there."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What is planted in the simulated Ceph: each defect shows where its test looks for it, and nowhere else."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.sim.world.ceph.health import Health

@@ -1,7 +1,5 @@
 """The world's histories: after each fault, the times and states of a real control plane."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """What holds in every history of the world, whatever is done to it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

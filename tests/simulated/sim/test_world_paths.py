@@ -1,7 +1,5 @@
 """The ways between rooms, switches and power feeds of the simulated site, and what its nodes' tools say of them."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Storages of the simulated world: who lies where, and when writes hung."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.clock import SECOND

@@ -1,7 +1,5 @@
 """The cable trial on a simulated node: what fails a member, what stays untried, and that the bond ends as it was."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import count
 from types import SimpleNamespace

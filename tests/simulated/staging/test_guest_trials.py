@@ -1,7 +1,5 @@
 """Test guests that resemble production: what they show, what they can't, and that nothing of them stays."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A heal touches only the cluster that its run has broken."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Which test guests a site gets, and why it gets none."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Test guests are created, fail over, are backed up and removed; by the simulator's own record."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from itertools import count

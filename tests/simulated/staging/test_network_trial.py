@@ -1,7 +1,5 @@
 """The network trial on a simulated site: what fails a node, what only warns, and which moves it prevents."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

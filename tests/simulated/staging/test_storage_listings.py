@@ -1,7 +1,5 @@
 """Storages are listed seldom, because a large one takes long. No deletion depends on an old list."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.errors import PreflightRefused, SiteError

@@ -1,7 +1,5 @@
 """The network trial tries the networks that no guest uses yet, and fails only those that guests will surely need."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.network.ring_cards import RingWiring

@@ -1,7 +1,5 @@
 """Healing moves a guest only when its node can start it, and gives guests without HA their earlier state."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

@@ -5,8 +5,6 @@ qemu-server (API2/Qemu.pm, CLI/qm.pm, VZDump/QemuServer.pm), pve-container (API2
 pve-manager (VZDump.pm), pve-http-server (AnyEvent.pm, log_request).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime

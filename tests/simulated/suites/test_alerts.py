@@ -1,7 +1,5 @@
 """Each planted defect of the monitoring gets its result, and none of them keeps a test from running."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

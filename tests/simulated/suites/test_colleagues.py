@@ -1,7 +1,5 @@
 """People work on a healthy site while a node loses its power: the run reports what they did, and accepts the site."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Other people edit configuration during a run: the run reports it, and accepts the site."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulated.suites import colleagues

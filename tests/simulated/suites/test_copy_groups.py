@@ -1,7 +1,5 @@
 """The copies of one node's guests boot together, and show whom they need."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support import whole_run

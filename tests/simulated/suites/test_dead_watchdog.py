@@ -1,7 +1,5 @@
 """A node that was cut off and runs on has failed, however long its boot may take."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

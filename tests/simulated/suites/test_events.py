@@ -1,7 +1,5 @@
 """An event happens once for all tests that judge it."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support import whole_run

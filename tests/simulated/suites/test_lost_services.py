@@ -1,7 +1,5 @@
 """A guest that a fault has restarted is compared with what it offered before, through a whole run."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

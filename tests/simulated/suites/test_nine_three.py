@@ -1,7 +1,5 @@
 """Proxmox VE 9.3, and a cluster that is half upgraded to it."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any, cast
 

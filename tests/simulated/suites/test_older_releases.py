@@ -1,7 +1,5 @@
 """Verdicts don't depend on log lines that only newer releases of Proxmox VE write."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.node import JournalLine

@@ -1,7 +1,5 @@
 """A run whose probes are capped proves as much as any other, with true bounds, and still sees harm to slow guests."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.clock import SECOND

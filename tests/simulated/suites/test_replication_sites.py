@@ -1,7 +1,5 @@
 """An RPO is judged by the schedule, and neither rare runs nor several targets are a defect."""
 
-from __future__ import annotations
-
 from itertools import groupby
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A restore has no rate limit, so it ends when corosync is disturbed."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulated.suites.test_copy_groups import guest, restored, restores, verdicts

@@ -1,7 +1,5 @@
 """Whole runs with restores: from vzdump files, and what a failed one means for the loss of a node."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

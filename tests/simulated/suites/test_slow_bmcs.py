@@ -1,7 +1,5 @@
 """BMCs that answer slowly cost time, and no evidence."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.proof.mutants.sites import guests_on

@@ -1,7 +1,5 @@
 """A guest that takes its time for each answer, through a whole run: it lives, and its recovery is measured closely."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.whole_run import ROOT, place, run

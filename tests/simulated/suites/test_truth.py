@@ -1,7 +1,5 @@
 """What a run reports contains what really happened, and what happens is what a real control plane does."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulated.sim.test_same_seed import SHORT, first_run

@@ -1,7 +1,5 @@
 """Healthy sites on which crashes and watchdogs are accepted, whatever the watchdog and kernel.panic are."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

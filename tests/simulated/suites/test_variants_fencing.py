@@ -1,7 +1,5 @@
 """Sites that are well, each in its way: the suites of fence paths and of single guests are green on all of them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -3,8 +3,6 @@
 The default site is played whole in tests/proof/mutants.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

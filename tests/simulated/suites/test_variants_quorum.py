@@ -1,7 +1,5 @@
 """No quorum suite is red on a healthy site, however many nodes, links and votes it has."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A site that fails over by hand, on which people follow the runbook: what they did is on record."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

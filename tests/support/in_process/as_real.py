@@ -3,8 +3,6 @@
 The product takes that site for a real one, so the consent's window and the question after the first loss apply.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 

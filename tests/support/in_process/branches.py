@@ -1,7 +1,5 @@
 """Play several continuations of one run, each in a fork with its own copy of the place."""
 
-from __future__ import annotations
-
 import gc
 import os
 import shutil

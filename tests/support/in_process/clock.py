@@ -1,7 +1,5 @@
 """The clock of a run whose site is in the same process. It behaves as ``handles/sim_client/clock.py`` does."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """Run a command in this process, as ``python -m`` would in a new one."""
 
-from __future__ import annotations
-
 import os
 import runpy
 import signal

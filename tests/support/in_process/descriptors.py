@@ -1,7 +1,5 @@
 """What a forked process does with the files that it shares with its parent."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import select

@@ -1,7 +1,5 @@
 """Starts simulated sites in this process, and stands in for the supervisor's process."""
 
-from __future__ import annotations
-
 import json
 import marshal
 import os

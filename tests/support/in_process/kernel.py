@@ -1,7 +1,5 @@
 """Decides who runs next, in the order of ``sim/scheduler.py``. Each thread of the run is a greenlet."""
 
-from __future__ import annotations
-
 import errno
 import os
 import traceback

@@ -3,8 +3,6 @@
 The command's process really ends. Before that it forks, and the fork waits with the site at ``warm_start.resident``.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import socket

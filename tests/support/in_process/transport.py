@@ -1,7 +1,5 @@
 """The connections of a run whose site is in the same process. They fail as sockets do."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

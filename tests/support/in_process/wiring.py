@@ -1,7 +1,5 @@
 """The ports and servers of a site in this process. Nothing listens, and no server has a thread."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

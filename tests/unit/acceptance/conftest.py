@@ -1,7 +1,5 @@
 """A site whose sealed runs are handmade journals."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Our own faults, and what a killed run had left open, never count against the cluster."""
 
-from __future__ import annotations
-
 import os
 import socket
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A due run restarts a VM only if the record lacks its boot."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What a cable trial, or its absence, does to a node's own proof."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.acceptance.proving_runs import ProvingRun

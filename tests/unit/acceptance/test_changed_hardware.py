@@ -1,7 +1,5 @@
 """A guest's proof depends on the settings that its trials, its boot and its forecast relied on, and on no others."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.acceptance.proving.restores import restore_test

@@ -1,7 +1,5 @@
 """The finish line of a site that changes between its runs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """The record answers whether production would come back."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.acceptance.document import document

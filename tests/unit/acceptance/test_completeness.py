@@ -1,7 +1,5 @@
 """When an acceptance is complete, what the next command is, and when a job has nothing left to do."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A record names the one that it continues, and a job writes none that would say the same."""
 
-from __future__ import annotations
-
 import io
 import sys
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """The record describes the day on which it is written, also while Ceph rebalances or a node is in maintenance."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 from unittest.mock import MagicMock

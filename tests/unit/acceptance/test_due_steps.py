@@ -1,7 +1,5 @@
 """A job with the preset ``acceptance`` does only what is open, and breaks nothing after a failure that it gave up."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from unittest.mock import MagicMock
 

@@ -1,7 +1,5 @@
 """An exception lasts while its subject and its reason are the same, for a year at most."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A guest that didn't shut down rules its node out, until a run gets past it."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.acceptance.proving_runs import QUICK_RUN, ProvingRun

@@ -1,7 +1,5 @@
 """Each kind of fault is described once, and its proof ends with the settings that it depends on."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

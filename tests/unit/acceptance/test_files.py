@@ -1,7 +1,5 @@
 """The record's folder: its seal, its pages, and what the command refuses."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

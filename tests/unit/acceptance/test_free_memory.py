@@ -1,7 +1,5 @@
 """A guest isn't proven while its recovery node lacks free memory, and the site isn't rejected for that."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Gaps and caveats are codes with fields. Rewording a sentence changes no state."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from string import Formatter
 from typing import Any

@@ -1,7 +1,5 @@
 """The record of a guest that needs another machine: its gap, its remedy, and the run that follows a repair."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

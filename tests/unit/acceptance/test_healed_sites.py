@@ -1,7 +1,5 @@
 """A record calls a site dirty only until it is healed. What the dirty run has found stays."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A heal after the seal leaves the folder alone. A run that a released version has extended counts as it was sealed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """No sentence of the record says more than its evidence, and a third party reads what it doesn't cover."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

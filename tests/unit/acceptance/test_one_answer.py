@@ -1,7 +1,5 @@
 """A run, its record, the terminal, the index and ``status`` give the same answer. The oracle notices if they don't."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

@@ -1,7 +1,5 @@
 """A destructive run without a seal takes the place of the last result in status, metrics and the page of all sites."""
 
-from __future__ import annotations
-
 import fcntl
 from dataclasses import replace
 from pathlib import Path

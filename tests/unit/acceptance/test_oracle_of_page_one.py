@@ -1,7 +1,5 @@
 """The oracle accepts a true record, and notices each sentence that outruns its rows."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

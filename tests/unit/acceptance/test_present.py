@@ -1,7 +1,5 @@
 """What has happened since the runs: for the record, and for a job that runs only if it is due."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any

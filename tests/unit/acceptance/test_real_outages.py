@@ -1,7 +1,5 @@
 """What a real outage means for the record, and how far the journals count as searched."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """``pveha verify`` computes a record again, so that even its signer can't edit it unnoticed."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

@@ -1,7 +1,5 @@
 """Which results count, and what a record never hides."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """One list names every cause, a look sees each repair, and no step cuts a node in vain."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """A failed trial is repeated by the run that does the least harm."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.acceptance.proving.restores import restore_test

@@ -1,7 +1,5 @@
 """``pveha verify`` holds a run's pages against its verdict, so that even its signer can't edit them unnoticed."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

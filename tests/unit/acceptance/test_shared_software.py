@@ -1,7 +1,5 @@
 """After an update, the loss of one node stands for the others, as long as their own proofs hold."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Collection
 from datetime import date

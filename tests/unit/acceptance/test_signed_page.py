@@ -1,7 +1,5 @@
 """Page one of a record is short, has every limit of its promise, and loses nothing. All places give its time."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

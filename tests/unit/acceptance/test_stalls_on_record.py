@@ -1,7 +1,5 @@
 """Whoever signs the record reads how long writes on Ceph stalled."""
 
-from __future__ import annotations
-
 import json
 
 from pytest_pveha.acceptance.document import document

@@ -1,7 +1,5 @@
 """Slow start tasks lengthen the signed time, and a real failure to come back reopens the guest."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """An HA guest's restore stays open while its backup is missing, too old, incomplete, or another guest's."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.acceptance.repairs import repairs

@@ -1,7 +1,5 @@
 """An update reopens the proofs that depend on its package, and no others."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

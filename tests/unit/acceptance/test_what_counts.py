@@ -1,7 +1,5 @@
 """The rules of contributing/record.md that concern the present site, and that all their readers agree."""
 
-from __future__ import annotations
-
 from datetime import date, timedelta
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A result stops counting only for a reason, and a reason for a gap gives way only to a newer one."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.terms import left_out

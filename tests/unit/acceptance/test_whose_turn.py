@@ -1,7 +1,5 @@
 """What is lacking decides what runs next, and no printed command is a dead end."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What is said of a backup server, by what it tells a token that may not see everything."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.cli.asking_backups import _usage

@@ -1,7 +1,5 @@
 """``pveha check`` names a cause once, and hides only what follows from it."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.cli.causes import Causes, cut_off, nodes_down, ssh_blocked, token_refusals

@@ -1,7 +1,5 @@
 """What ``pveha demo`` refuses, and what it leaves. CI plays the whole demo."""
 
-from __future__ import annotations
-
 import os
 from argparse import Namespace
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """``pveha check`` names the programs that the test machine lacks."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A restored guest: when it is refused, how it is isolated, what healing removes, and its dead-man."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 
 import pytest

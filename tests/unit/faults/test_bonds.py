@@ -1,7 +1,5 @@
 """One card of a bond: lost only where another carries, and seen by the bond itself, not by the command's word."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.errors import PreflightRefused, ProtocolError

@@ -1,7 +1,5 @@
 """Faults of Ceph refuse what they could not undo, or would take more than they say."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

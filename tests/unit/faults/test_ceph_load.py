@@ -1,7 +1,5 @@
 """The load runs only with consent and enough room, and removes no image but its own."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

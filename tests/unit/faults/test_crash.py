@@ -1,7 +1,5 @@
 """Faults that cost a node its life: refused where nothing would reset it, and undone without a reset too many."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Mapping
 from contextlib import suppress

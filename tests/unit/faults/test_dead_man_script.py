@@ -1,7 +1,5 @@
 """When a dead-man has acted is told by the clock of its node's kernel, or not at all."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """Faults are data: what a journal or a node remembers of one is enough to have it again."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The interlock's arithmetic: a fault that the site would not survive is never allowed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache, lru_cache
 from itertools import product

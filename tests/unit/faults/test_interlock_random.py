@@ -3,8 +3,6 @@
 What each rule is for is told here in other words than its own: by the figures that were drawn.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from types import SimpleNamespace
 

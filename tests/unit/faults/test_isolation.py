@@ -1,7 +1,5 @@
 """An isolated node is cut off from all that it must not reach, and its fault ends if it doesn't stay out."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from subprocess import run
 from typing import Any

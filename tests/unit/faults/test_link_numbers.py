@@ -1,7 +1,5 @@
 """Faults cut the corosync link that has their number, also if the cluster's numbers have gaps."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """What nodes do by themselves after a mains cut: as the inventory says, or nothing."""
 
-from __future__ import annotations
-
 from pytest_pveha.faults.fault import DeadMan
 from pytest_pveha.faults.mains import MainsCut
 from pytest_pveha.handles.drivers.command import CommandPdu

@@ -1,7 +1,5 @@
 """Maintenance is asked for by a command that may itself wait for HA's lock."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 from pytest_pveha.clock import Deadline

@@ -1,7 +1,5 @@
 """A node's power controls decide which fault it gets, which consent that needs, and which tests apply."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Cuts beside a node that is silent already: it is asked nothing, and hears nobody whom it is not to hear."""
 
-from __future__ import annotations
-
 from pytest_pveha.faults.network import Partition, spare
 
 ADDRESSES = tuple((f"n{number}", (f"192.0.2.{number}",)) for number in range(1, 6))

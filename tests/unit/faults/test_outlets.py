@@ -1,7 +1,5 @@
 """A node runs on one of its two outlets, so an undo must see each of them on."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

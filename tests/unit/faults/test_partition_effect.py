@@ -1,7 +1,5 @@
 """The wait for a partition's effect also times the minority's loss of quorum, so its questions must be quick."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from pytest_pveha.faults.network import Partition

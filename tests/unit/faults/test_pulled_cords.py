@@ -1,7 +1,5 @@
 """A cord pulled by hand: what is seen decides, not what is said; and nobody is left on the way to pull one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Whom a cut between rooms names, and what the loss of a room does to what HA's rules forbid."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.clock import LiveClock

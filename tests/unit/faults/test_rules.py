@@ -1,7 +1,5 @@
 """Packet filter rules of ours: what they say, and that taking them back names nothing but them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

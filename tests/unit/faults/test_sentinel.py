@@ -1,7 +1,5 @@
 """Stop conditions: what ends a fault at once."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field, replace

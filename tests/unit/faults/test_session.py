@@ -1,7 +1,5 @@
 """A fault's life from its plan to its heal: the order of the steps, the time limits, and when a heal gives up."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partialmethod

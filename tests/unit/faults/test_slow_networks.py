@@ -1,7 +1,5 @@
 """What corosync tolerates, how its counters are read, and how the judge turns them into a margin."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A SAN with several paths: what readiness says of it, which faults are made and refused, and how stalls are judged."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from contextlib import nullcontext

@@ -1,7 +1,5 @@
 """A switch taken off by hand: what the nodes see decides, not what is said; and nobody is left on the way to do it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path

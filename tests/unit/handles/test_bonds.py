@@ -1,7 +1,5 @@
 """Bonds as the kernel tells them: what carries, what negotiates, and text that says neither."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

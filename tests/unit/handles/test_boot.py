@@ -1,7 +1,5 @@
 """What a node's next boot changes: units that it drops, pools that nothing imports, another kernel, the time."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -3,8 +3,6 @@
 A real shell runs the check's commands on a folder of files. ``ip`` and ``udevadm`` print prepared replies.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Ceph's status, read from the shapes of its JSON (built after the documentation of Pacific and later)."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """Only what would change a VM's cloud-init image counts as unapplied."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.guests.cloud_init import unapplied

@@ -1,7 +1,5 @@
 """What the API tells of the cluster, read from captured replies (PVE 9.1.9) and from what other versions answer."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, cast
 

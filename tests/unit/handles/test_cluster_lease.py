@@ -1,7 +1,5 @@
 """One run holds the cluster: taken whole or not at all, by whatever a node's shell answers."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """From a real inventory to handles: which endpoint is which node."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """How a copy's configuration differs from that in its backup."""
 
-from __future__ import annotations
-
 from pytest_pveha.handles.backup.isolation import disks_left_out, lost_settings, own_name
 
 CONTAINER = {"hostname": "api", "rootfs": "ceph:vm-113-disk-0", "mp0": "ceph:vm-113-disk-1,mp=/srv", "mp1": "/a,mp=/a"}

@@ -1,7 +1,5 @@
 """Corosync's own tools, as each version writes: links, the quorum device's line, votes."""
 
-from __future__ import annotations
-
 from typing import Any, cast
 
 import pytest

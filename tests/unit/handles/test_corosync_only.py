@@ -1,7 +1,5 @@
 """A site without Proxmox: its inventory, what corosync's map says of the cluster, and what nobody can say."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

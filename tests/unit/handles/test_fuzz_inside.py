@@ -1,7 +1,5 @@
 """What guests and Ceph's own tool say may be cut, flipped or made up: it is read as it is, or refused in one line."""
 
-from __future__ import annotations
-
 import dataclasses
 import hashlib
 import json

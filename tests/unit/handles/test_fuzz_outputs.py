@@ -1,7 +1,5 @@
 """Commands that print rubbish: whatever a node's shell gives back, a handle reads it or says ProtocolError."""
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -1,7 +1,5 @@
 """Replies that lie: whatever an endpoint answers, a handle gives a value of its type or a ProtocolError, never less."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import Callable, Mapping

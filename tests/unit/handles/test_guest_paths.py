@@ -1,7 +1,5 @@
 """Which paths of its node a guest's configuration names, whichever setting does."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.guests.guest_devices import hardware

@@ -1,7 +1,5 @@
 """Which of a guest's services a boot must bring back, by what starts them."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.guests.agent import Inside, ProgramResult

@@ -1,7 +1,5 @@
 """Where HA brings a service back to by itself: rules of PVE 9, groups before."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

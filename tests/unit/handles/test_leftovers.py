@@ -1,7 +1,5 @@
 """What a run could leave on a node: told, and only what carries our tag is ever removed."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.errors import ProtocolError

@@ -1,7 +1,5 @@
 """What ping and corosync's stats map print is read in full, or refused."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

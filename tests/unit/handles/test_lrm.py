@@ -1,7 +1,5 @@
 """What an LRM's own words say of the watchdog."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.cluster.cluster import Lrm

@@ -1,7 +1,5 @@
 """What a node's tools say of its LUNs, and what its timed reads show."""
 
-from __future__ import annotations
-
 import json
 import math
 from dataclasses import replace

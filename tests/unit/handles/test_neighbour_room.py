@@ -1,7 +1,5 @@
 """When the program in a closed network stops its copy. A folder stands for the node's files."""
 
-from __future__ import annotations
-
 import ast
 from collections import Counter
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a node says of itself, read from replies captured on a control plane of three nodes (PVE 9.2, Debian 13)."""
 
-from __future__ import annotations
-
 import subprocess
 from typing import cast
 

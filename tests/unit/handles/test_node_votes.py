@@ -1,7 +1,5 @@
 """What a node says of quorum, its watchdog and its OSDs, read from what its commands print."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

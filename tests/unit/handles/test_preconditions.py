@@ -1,7 +1,5 @@
 """Proxmox's answers about migrations, and the bridges that lead nowhere."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """One request tells our token's privileges on all guests, and the result is that of a request for each."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

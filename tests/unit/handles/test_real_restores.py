@@ -1,7 +1,5 @@
 """Backups and restores, read from the replies of a real control plane."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Whether one network card carries all of a node's corosync links, whatever is between."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

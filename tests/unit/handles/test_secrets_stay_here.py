@@ -1,7 +1,5 @@
 """Secrets reach neither the evidence nor programs that don't need them."""
 
-from __future__ import annotations
-
 import json
 import os
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """Only volumes on shared LVM are deactivated, and a node that fails doesn't keep the others from it."""
 
-from __future__ import annotations
-
 from pytest_pveha.errors import Unreachable
 from pytest_pveha.handles.storage.shared_lvm import deactivate
 from pytest_pveha.handles.storage.storages import Defined

@@ -1,7 +1,5 @@
 """Values become parts of commands in one place, ``wire.ssh.quote``: nobody builds a command by hand."""
 
-from __future__ import annotations
-
 import ast
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Several questions in one session: each has its own answer, and none passes for another's."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

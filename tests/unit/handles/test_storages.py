@@ -1,7 +1,5 @@
 """What nodes say of their storages, drives and replicas, read as it is meant; and what is judged from it."""
 
-from __future__ import annotations
-
 from typing import Any, cast
 
 import pytest

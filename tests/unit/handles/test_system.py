@@ -1,7 +1,5 @@
 """Whether a node's system is going down, read from what systemd prints."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.errors import ProtocolError

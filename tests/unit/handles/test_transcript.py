@@ -1,7 +1,5 @@
 """Calls reach logging, the list of changes and the full transcript, and secrets reach none of them."""
 
-from __future__ import annotations
-
 import base64
 import json
 import logging

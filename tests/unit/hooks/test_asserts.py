@@ -1,7 +1,5 @@
 """A failed assert shows its values in one line, and no secret."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """What a run prints to may go away, and the run lives on."""
 
-from __future__ import annotations
-
 import io
 import os
 import signal

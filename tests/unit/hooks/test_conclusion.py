@@ -1,7 +1,5 @@
 """After an early end, the terminal calls the site healed only if the run has seen that, and its advice applies."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any

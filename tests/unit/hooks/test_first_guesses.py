@@ -1,7 +1,5 @@
 """What a newcomer writes first works, and proves no more than it shows."""
 
-from __future__ import annotations
-
 from operator import attrgetter
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """The guests' outages that the terminal shows during a test."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """What the terminal shows while tests run: results with lines that change below them, or a few lines in a log."""
 
-from __future__ import annotations
-
 import io
 import re
 from dataclasses import replace

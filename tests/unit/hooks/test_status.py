@@ -1,7 +1,5 @@
 """The status line, and the steps that remain after Ctrl-C."""
 
-from __future__ import annotations
-
 import os
 import select
 from collections.abc import Iterator

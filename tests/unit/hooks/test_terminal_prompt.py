@@ -1,7 +1,5 @@
 """The prompt reads whole lines from the terminal that a process has, and only while it is its own."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Nothing is broken on a real site without its written, unexpired consent; each refusal is clear."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime

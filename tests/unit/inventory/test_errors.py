@@ -1,7 +1,5 @@
 """Every way an inventory can be wrong gives one message that says where, what, and what is expected."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The facts that a record seals have what its rules read, and nothing that may hold a secret."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from pathlib import Path

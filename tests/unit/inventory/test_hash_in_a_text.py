@@ -1,7 +1,5 @@
 """YAML ends a text at `` #``, but people write numbers that way. No such text is cut without a word."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A right inventory becomes a Site; what ships is right; nothing that is not an inventory gets through, or out."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Each mistake in the block test_guests gets one message at its key."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

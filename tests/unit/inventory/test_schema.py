@@ -1,7 +1,5 @@
 """The JSON Schema says what the models say."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from functools import cache

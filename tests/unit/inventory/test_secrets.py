@@ -1,7 +1,5 @@
 """Secrets are had at use, and never seen anywhere else."""
 
-from __future__ import annotations
-
 import pickle
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Services, guests without HA, and probes with a pace of their own: what they become, and what is refused."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

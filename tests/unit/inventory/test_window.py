@@ -1,7 +1,5 @@
 """A standing consent applies only in its recurring window, by the clocks of its own time zone."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from pathlib import Path
 

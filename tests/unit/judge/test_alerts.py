@@ -1,7 +1,5 @@
 """From what the monitoring lists to each fault's result: the listener and the judge together, without a site."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Time in which we couldn't ask a guest widens the bounds. It never raises the lower one, and never passes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """What Ceph did: the truth lies within the bounds, and what was not asked for is not measured."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The six classic tests get their results from a verdict's tests, and are green only for what happened."""
 
-from __future__ import annotations
-
 from functools import cache
 
 import pytest

@@ -1,7 +1,5 @@
 """Whether a production guest would come back. In each journal, the failover of vm:101 takes 126 to 130 s."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """When a node died, whatever was seen of it: never earlier than it can have been."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What is wrong with the site after the last test decides the run's verdict, too."""
 
-from __future__ import annotations
-
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.kinds import Note, SnapshotLine
 from pytest_pveha.observe.state.configuration import POOL_WEAKENED

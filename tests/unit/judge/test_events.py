@@ -1,7 +1,5 @@
 """Several tests judge one event: each by its own claims, all by what was seen."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any

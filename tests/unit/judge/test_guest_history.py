@@ -1,7 +1,5 @@
 """Whose tasks the judge takes for other people's."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.judge import guest_history as history

@@ -1,7 +1,5 @@
 """If a fault may cut a guest's networks, its downtime needs evidence that crossed each of them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Where guests were, when and how often they moved: the truth lies within the bounds; the unseen is not measured."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from itertools import pairwise
 

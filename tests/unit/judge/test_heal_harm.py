@@ -1,7 +1,5 @@
 """The moves, restarts and outages of the heal that seals a crashed run are counted, each once."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

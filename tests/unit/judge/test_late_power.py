@@ -1,7 +1,5 @@
 """What the judge makes of a power cut whose BMC is late, or whose node boots slowly."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.judge import fault_findings

@@ -1,7 +1,5 @@
 """Warnings change no verdict, and a site can raise or lower a code's level."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

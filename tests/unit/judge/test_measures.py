@@ -1,7 +1,5 @@
 """Measured values: the truth lies within their bounds, and what was not watched is not measured."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any

@@ -1,7 +1,5 @@
 """Guests fail together: the sum counts a boot among others, and the guests that a guest needs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import reduce
 from typing import Any

@@ -1,7 +1,5 @@
 """The corners of a test's verdict: a dirty site, a fault that the design rules out, and a pause that nobody saw."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Fence paths as the judge and the report see them: all of them, or no verdict."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A rebuild's duration, its estimates and the load's figures; what wasn't measured is not proven."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """How long a restore took, and how old its backup was: from lines made by hand."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The ways between rooms as the judge sees them: all of them with honest bounds, or no verdict."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The rules for every test: each is broken in a journal whose test claims nothing about it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from types import SimpleNamespace

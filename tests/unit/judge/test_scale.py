@@ -1,7 +1,5 @@
 """Judging takes time in proportion to the journal, however many guests a site has."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pytest_pveha.judge import claims

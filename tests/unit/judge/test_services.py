@@ -1,7 +1,5 @@
 """A service's downtime is measured after every fault and heal, and what a probe observed is known."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

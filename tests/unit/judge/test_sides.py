@@ -1,7 +1,5 @@
 """The two sides of a cut: the truth lies within the bounds, and what was not watched is not measured."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

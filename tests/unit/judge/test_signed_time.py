@@ -1,7 +1,5 @@
 """A guest has one time, which holds whenever its node returns. Each guest here boots in 30 s."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Whether guests answer more slowly than before: honest bounds, and no value from too few answers."""
 
-from __future__ import annotations
-
 import statistics
 
 import pytest

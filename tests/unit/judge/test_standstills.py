@@ -1,7 +1,5 @@
 """A test during which our clock stood still neither passes nor rejects, and none of its times is kept."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.judge import recovery_times

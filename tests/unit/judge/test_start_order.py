@@ -1,7 +1,5 @@
 """In whose turn guests were started: counted on the node where it was, by the ages of their processes."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.errors import Inconclusive

@@ -1,7 +1,5 @@
 """What a run's time went into is told from the journal alone, and only where it says so."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """A guest is timed by the probes that its users would notice. Its agent is a fallback."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.errors import Inconclusive

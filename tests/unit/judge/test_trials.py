@@ -1,7 +1,5 @@
 """What the results of trials do to a verdict."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.judge.trials import BROKE_OFF

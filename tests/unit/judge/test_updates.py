@@ -1,7 +1,5 @@
 """A watched update is judged from its journal: every outage counts, and only clean reboots are proofs."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from dataclasses import replace

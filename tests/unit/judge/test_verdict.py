@@ -1,7 +1,5 @@
 """Every row of the verdict table, from handmade journals; and that nothing unseen is ever accepted."""
 
-from __future__ import annotations
-
 import json
 import random
 from typing import Any

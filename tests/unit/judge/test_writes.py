@@ -1,7 +1,5 @@
 """Lost writes, stalls, two lives and slowdown: from handmade readings whose truth is known."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

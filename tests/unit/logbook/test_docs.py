@@ -1,7 +1,5 @@
 """The journal's page says all that the code does."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Journals that were changed: nothing is accepted from one that is not, byte for byte, what was written."""
 
-from __future__ import annotations
-
 import json
 import random
 from pathlib import Path

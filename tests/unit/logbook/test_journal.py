@@ -1,7 +1,5 @@
 """The journal: one writer, a chain, and nothing wrong ever accepted."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

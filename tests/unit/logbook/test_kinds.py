@@ -1,7 +1,5 @@
 """The models of journal lines write whatever they are given, and read whatever a journal has."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

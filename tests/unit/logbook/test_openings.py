@@ -1,7 +1,5 @@
 """What is open: the faults of one journal, and the runs of a site."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Questions and answers are small private files: the first answer counts, and a new question takes the old one away."""
 
-from __future__ import annotations
-
 import json
 import stat
 import subprocess

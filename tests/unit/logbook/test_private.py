@@ -1,7 +1,5 @@
 """What a run keeps is for its owner alone, and what it is installed from is what was locked."""
 
-from __future__ import annotations
-
 import os
 import re
 import stat

@@ -1,7 +1,5 @@
 """A journal names the rules for judging under which its run was made."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

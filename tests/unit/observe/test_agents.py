@@ -1,7 +1,5 @@
 """Probes of guest agents tell a guest that doesn't respond from one that can't be asked."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

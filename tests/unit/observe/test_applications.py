@@ -1,7 +1,5 @@
 """Pages and echoes of real servers on this machine: what is an answer, what is none, and what is not known."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 import threading

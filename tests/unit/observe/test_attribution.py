@@ -1,7 +1,5 @@
 """What other people moved, stopped or set stays as they left it."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

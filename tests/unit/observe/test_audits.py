@@ -1,7 +1,5 @@
 """What must hold after every test, while other people work on the cluster, too."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

@@ -1,7 +1,5 @@
 """New entries about power and the watchdog in a BMC's log go into the journal."""
 
-from __future__ import annotations
-
 from pytest_pveha.errors import Unreachable
 from pytest_pveha.handles.bmc import SelEntry
 from pytest_pveha.observe.watchers.bmc_log import BmcLogs

@@ -1,7 +1,5 @@
 """A guest that runs none of our programs shows its boot by the ports that accept from outside."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import pytest

@@ -1,7 +1,5 @@
 """A node's boot time comes from the gaps between the boots in its journal."""
 
-from __future__ import annotations
-
 import json
 from itertools import accumulate
 

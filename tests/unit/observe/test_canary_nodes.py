@@ -1,7 +1,5 @@
 """One list of the cluster's guests tells the nodes of all canaries, as long as it is new. Moves set their pace."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any, cast
 

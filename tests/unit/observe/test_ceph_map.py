@@ -1,7 +1,5 @@
 """Which node is asked about Ceph, and for how long."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext, suppress
 
 import pytest

@@ -1,7 +1,5 @@
 """What Ceph loses when OSDs go, from maps alone: recorded ones of a real Ceph, and ones made up."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from dataclasses import replace

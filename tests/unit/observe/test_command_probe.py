@@ -1,7 +1,5 @@
 """A program of the user's as a probe: what its end means, and that nothing of it outlives its call."""
 
-from __future__ import annotations
-
 import errno
 import os
 import select

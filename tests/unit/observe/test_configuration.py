@@ -1,7 +1,5 @@
 """What is configured, before and after a fault, and who changed it."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """A restored guest: its progress, its agent, its isolation from the original, and the age of its backup."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """All fence paths of a site: what they say, and that a refused login is not tried by node after node."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Whether watchdogs are fed again after quorum was lost and is back: by the LRMs' own word since then."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.cluster.cluster import Lrm

@@ -1,7 +1,5 @@
 """Waiting for a guest to arrive ends when HA has given up the migration."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import pairwise
 

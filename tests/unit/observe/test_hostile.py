@@ -1,7 +1,5 @@
 """Conditions and checks on a site that lies: what was not seen of the thing that was meant decides nothing."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

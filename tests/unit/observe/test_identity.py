@@ -1,7 +1,5 @@
 """Whose BMC is this: matches, contradictions, and what cannot be told."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 from uuid import UUID

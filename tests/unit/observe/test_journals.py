@@ -1,7 +1,5 @@
 """A node's journal proves something only if it still has the line that we wrote before the fault."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Lines as Linux, OpenZFS, multipathd and smartd write them: which are harm, which warn, and which are neither."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.node import JournalLine

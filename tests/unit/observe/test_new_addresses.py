@@ -1,7 +1,5 @@
 """Probes follow a guest to a new DHCP address, and to nothing else. No test here opens a socket."""
 
-from __future__ import annotations
-
 from ipaddress import ip_interface
 
 import pytest

@@ -1,7 +1,5 @@
 """Bad news in the journals: production's words are known, what was declared is none, and silence is not good news."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

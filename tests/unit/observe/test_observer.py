@@ -1,7 +1,5 @@
 """The observer writes when a guest's process started."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.clock import SECOND, Instant

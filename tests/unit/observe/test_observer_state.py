@@ -1,7 +1,5 @@
 """What conditions ask an observer beside what it last saw: the incident, the guests' answers, listeners, and Ceph."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

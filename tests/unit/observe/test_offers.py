@@ -4,8 +4,6 @@ Each was recorded after a login, apt, bus requests and a timer's job, or after t
 are shortened.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A large site is probed at a capped rate: affected guests fast, and no guest less than once a second."""
 
-from __future__ import annotations
-
 import socket
 from collections import defaultdict
 from itertools import pairwise

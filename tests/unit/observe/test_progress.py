@@ -1,7 +1,5 @@
 """Work that advances shows new marks, and work that stands still or repeats itself shows none."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

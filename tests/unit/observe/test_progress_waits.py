@@ -1,7 +1,5 @@
 """A wait lasts while its work progresses, and ends when that work has stalled."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.clock import SECOND

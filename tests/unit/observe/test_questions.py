@@ -1,7 +1,5 @@
 """The operator is asked by every way there is, and what they answer is in the journal."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """We see whether a node is up without ever connecting to its SSH port, except to log in."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """The warnings before the token or the standing consent expires."""
 
-from __future__ import annotations
-
 import json
 from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta

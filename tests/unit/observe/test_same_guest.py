@@ -1,7 +1,5 @@
 """Whether a guest is the one that it was, by its marks."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from functools import cache
 from typing import Any, cast

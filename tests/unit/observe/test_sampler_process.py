@@ -1,7 +1,5 @@
 """The sampler in its own process: what it heard comes back, with moments of this host's clock."""
 
-from __future__ import annotations
-
 import select
 import signal
 import socket

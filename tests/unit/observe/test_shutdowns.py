@@ -1,7 +1,5 @@
 """How a boot ended, by the last lines of its journal. The lines were recorded on a PVE 9.2 control plane."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.node import JournalLine

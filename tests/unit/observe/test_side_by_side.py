@@ -1,7 +1,5 @@
 """Several waits share one thread, and each has its own limit and its own bounds."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.clock import SECOND

@@ -1,7 +1,5 @@
 """What counts as "as it was found"."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A default that a newer API spells out is nobody's change, and any other value is one."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.acceptance.changes import SiteState, differences

@@ -1,7 +1,5 @@
 """Our clock has stood still only if all nodes that can tell agree on it."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """When somebody who is asked again and again has answered: no more is on record than was streaks."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Any
 

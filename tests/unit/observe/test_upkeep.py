@@ -1,7 +1,5 @@
 """When HA has settled again after work on a node: every resource counts, not only those of the inventory."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.cluster.cluster import Lrm

@@ -1,7 +1,5 @@
 """A site of API replies and command outputs, read through the real handles."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pytest_pveha.handles.layout import Layout

@@ -1,7 +1,5 @@
 """Whether a node comes back from a boot as it is now, by its files."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.nodes import boot

@@ -1,7 +1,5 @@
 """Only a certain shortage of memory fails; a possible one warns."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What Ceph must be like: maps of a real one (16.2.15, three hosts of two OSDs), whole and with one thing wrong."""
 
-from __future__ import annotations
-
 import copy
 import json
 import re

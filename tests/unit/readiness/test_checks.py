@@ -1,7 +1,5 @@
 """How readiness checks are registered: about a part of the site, in an order, and each asked by a suite."""
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Iterator
 from pathlib import Path

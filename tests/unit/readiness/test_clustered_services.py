@@ -1,7 +1,5 @@
 """No node may carry all members of a service, or its majority."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What every readiness check of the product has, and how findings name their subjects."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from pytest_pveha.handles.cluster.cluster import Rules

@@ -1,7 +1,5 @@
 """Advice on Proxmox VE's defaults, on votes, and on CephFS."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Whether an HA guest finds its disks and media on every node that may run it."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.cluster.cluster import Rules

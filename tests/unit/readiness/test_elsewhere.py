@@ -1,7 +1,5 @@
 """What an HA guest needs of each node that may run it, besides its disks."""
 
-from __future__ import annotations
-
 import json
 from unittest.mock import ANY
 

@@ -1,7 +1,5 @@
 """The readiness checks of corosync's timeouts, HA rules and HA services."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, NoReturn

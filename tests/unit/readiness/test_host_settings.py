@@ -1,7 +1,5 @@
 """Huge pages, MTUs and pending changes of HA guests."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """What is checked inside a restored copy, on Linux with and without systemd, and on Windows."""
 
-from __future__ import annotations
-
 import math
 import socket
 import subprocess

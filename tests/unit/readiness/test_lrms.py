@@ -1,7 +1,5 @@
 """Which LRMs and which CRM master are fit for a test: states captured on a control plane of three nodes (PVE 9.2)."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.clock import SECOND, Instant

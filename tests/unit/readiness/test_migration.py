@@ -1,7 +1,5 @@
 """Whether each node can hand its guests to each other one, by what nodes of PVE 9.2 and OpenSSH 10.0 print."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.errors import ProtocolError

@@ -1,7 +1,5 @@
 """Advice on how corosync and the bonds are wired."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What people promise, asked of the inventory and of earlier runs: yes, no, or not to be told."""
 
-from __future__ import annotations
-
 from datetime import UTC, date, datetime
 from pathlib import Path
 

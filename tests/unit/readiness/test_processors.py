@@ -1,7 +1,5 @@
 """Whether a VM with its node's processor finds the same features after a live migration."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.guests.guest_devices import hardware

@@ -1,7 +1,5 @@
 """Whether watchdogs kept quiet between two runs, by journals as a node of PVE 9.2 prints them."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.node import ClockOffset

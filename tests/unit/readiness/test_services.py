@@ -1,7 +1,5 @@
 """Whether the cluster's own guests run what the cluster needs, by whatever shows where a server is."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Nodes that the site knows and the inventory does not: added since, or removed with guests of theirs left behind."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pytest_pveha.errors import ProtocolError

@@ -1,7 +1,5 @@
 """What the logs warned of between two runs: what is known, what nobody knows, and what refuses the next fault."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.errors import SiteError

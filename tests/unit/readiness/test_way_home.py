@@ -1,7 +1,5 @@
 """What stays on a lost node, and keeps its guests from migrating back."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.guests.guest_volumes import parse

@@ -1,7 +1,5 @@
 """A heal closes, judges and seals a crashed run. What wasn't finished proves nothing, and what had failed counts."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A second signature is worth what it is for: each way in which it is not has its one message."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A fault begins only if no backup runs or begins before all is healed."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """At the end of a run, only what no test has judged is judged, and other people's work is not held against it."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.logbook.journal import Line

@@ -1,7 +1,5 @@
 """The lease stays ours all night, and writing it never holds up a run during a short cut."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Each method of a handle that changes the site is under the rule for direct changes."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A run takes over each restart of an earlier one, unless a sealed verdict has its outcome."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """After a site's first loss of a node, the run asks whether to go on; before each loss, it calls the site's command."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from types import SimpleNamespace

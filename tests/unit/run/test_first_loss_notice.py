@@ -1,7 +1,5 @@
 """The plan warns that a site's first run asks whether to go on after the first node loss."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Which faults the gate's findings refuse, and what a readiness run makes of the interlock's objections."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

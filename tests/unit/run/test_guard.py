@@ -1,7 +1,5 @@
 """What the guard waits for before the interlock, whom it spares, and which faults get a forecast."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

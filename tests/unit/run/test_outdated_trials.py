@@ -1,7 +1,5 @@
 """A network trial is repeated only after a fault that could have changed its result."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.run.preparation.trials import nodes_hit

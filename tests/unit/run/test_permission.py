@@ -1,7 +1,5 @@
 """A loss of quorum that lasts must be declared and agreed to; one that is over before a watchdog minds need not be."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from types import SimpleNamespace
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """The plan says what would be hit, who goes down, and what the consent refuses; one plan has one spelling."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from datetime import UTC, datetime

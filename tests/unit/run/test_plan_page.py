@@ -1,7 +1,5 @@
 """A plan fits one screen, and leaves out no harm to production to do so."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A plan says how often each guest crashes, restarts and migrates at most, whichever nodes get the roles."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A run's journal may end early, but it has no gaps, and a run that was never opened leaves none."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A run learns of ``pveha stop``, whether it was typed on this machine or on another controller."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """Guests whose answers take varying times are asked until their median is known."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.logbook.latency import step

@@ -1,7 +1,5 @@
 """Which address shows which of a guest's networks, and what the answers of several nodes add up to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import nullcontext
 from ipaddress import ip_interface

@@ -1,7 +1,5 @@
 """No test waits for a service's members without HA, so each fault does."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 import pytest

@@ -1,7 +1,5 @@
 """Which nodes a guest is moved to, so that its network is tried from each of them."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.scenario.site_guests import untried

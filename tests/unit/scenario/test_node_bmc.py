@@ -1,7 +1,5 @@
 """The fixture ``bmc`` with a driver that only switches power, and without any."""
 
-from __future__ import annotations
-
 import inspect
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """After a cut that may reset any number of nodes, guests get more than their RTO only if the quorum was lost."""
 
-from __future__ import annotations
-
 from typing import Any, cast
 
 import pytest

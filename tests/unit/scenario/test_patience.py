@@ -1,7 +1,5 @@
 """Each condition has a limit that fits the site, and no wait keeps guests down long after the test has failed."""
 
-from __future__ import annotations
-
 import ast
 from contextlib import nullcontext
 from pathlib import Path

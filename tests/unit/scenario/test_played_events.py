@@ -1,7 +1,5 @@
 """Two events of one name share their fault only if they take the same steps."""
 
-from __future__ import annotations
-
 import runpy
 from pathlib import Path
 

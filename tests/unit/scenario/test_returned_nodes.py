@@ -1,7 +1,5 @@
 """How much a node may lack after its boot."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.scenario.returned_nodes import MIB, NodeSize

@@ -1,7 +1,5 @@
 """A short trial cut comes first. The long cut follows only if nodes and data have recovered."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A watched update fails if it leaves a guest stopped."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 

@@ -1,7 +1,5 @@
 """What the gaps between frames say about a bond's member: only evidence passes it, and only evidence fails it."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.handles.guests.guest_devices import NicLink

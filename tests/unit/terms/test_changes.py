@@ -1,7 +1,5 @@
 """Who made a change, by the tasks and requests that are known."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

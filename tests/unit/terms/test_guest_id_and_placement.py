@@ -1,7 +1,5 @@
 """Guest ids, placements and the names of what was seen keep their stored form."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.terms.guest_id import GuestId

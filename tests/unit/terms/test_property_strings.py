@@ -1,7 +1,5 @@
 """Proxmox's property strings are read in any order of their options."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.terms.property_strings import main_value, options_of

@@ -1,7 +1,5 @@
 """Each of our refusals has a code and a remedy. One that is only a text keeps the code ``refused``."""
 
-from __future__ import annotations
-
 import ast
 from pathlib import Path
 from types import SimpleNamespace

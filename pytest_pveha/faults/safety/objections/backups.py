@@ -1,7 +1,5 @@
 """Whether a backup can be restored, and whether there is room for the copy."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property

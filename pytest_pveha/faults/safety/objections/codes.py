@@ -1,7 +1,5 @@
 """The codes of objections, and what kind of cause each has."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import Enum, auto
 from typing import Final

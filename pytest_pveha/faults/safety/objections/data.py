@@ -1,7 +1,5 @@
 """Whether Ceph would go on serving all data, and could rebuild what is lost."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass

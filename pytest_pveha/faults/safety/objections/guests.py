@@ -1,7 +1,5 @@
 """Which guests would go down, whether they may, and whether the other nodes have room for them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import cached_property

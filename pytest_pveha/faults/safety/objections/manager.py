@@ -1,7 +1,5 @@
 """Whether the HA manager is ready, its watchdogs stay as they are, and no other work is under way."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """Whether this machine would outlive the fault, could watch it, and may undo it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import cached_property

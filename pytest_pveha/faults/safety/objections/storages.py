@@ -1,7 +1,5 @@
 """Whether the storages can spare a node: it is not their only server, and their copies are in sync."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """What several families of objections ask the site before a fault. Every answer is kept for the others."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field

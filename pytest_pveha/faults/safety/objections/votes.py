@@ -1,7 +1,5 @@
 """Whether enough votes would be left, and how long the rest needs to form a new membership."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cached_property
 

@@ -1,7 +1,5 @@
 """Words that several rules use."""
 
-from __future__ import annotations
-
 from pytest_pveha.faults.fault import Reach
 
 

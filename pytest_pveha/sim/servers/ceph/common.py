@@ -1,7 +1,5 @@
 """What several answers have in common: addresses, times, versions."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Ceph's configuration: the database's entries, and /etc/pve/ceph.conf."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pytest_pveha.sim.world.ceph import Ceph

@@ -1,7 +1,5 @@
 """Placement groups as the active manager reports them: ``pg dump``, ``pg ls``, ``pg stat``."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pytest_pveha.sim.servers.ceph.common import size_text, stamp

@@ -1,7 +1,5 @@
 """OSDs: the CRUSH tree, the map, their usage, their hosts, and whether they may stop."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 from typing import Any

@@ -1,7 +1,5 @@
 """Pools, CRUSH rules and usage: ``osd pool ls detail``, ``osd crush rule dump``, ``df``."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``ceph status``, ``ceph health detail``, and the maps of mons and managers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pytest_pveha.clock import SECOND

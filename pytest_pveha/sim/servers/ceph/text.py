@@ -1,7 +1,5 @@
 """Readable output: ``ceph -s`` and ``ceph osd tree`` without a format."""
 
-from __future__ import annotations
-
 from pytest_pveha.sim.servers.ceph.common import size_text
 from pytest_pveha.sim.servers.ceph.osds import tree
 from pytest_pveha.sim.servers.ceph.status import health, status

@@ -1,7 +1,5 @@
 """Users, groups and names: whoami, id, getent. Wording: GNU coreutils 9.1, glibc 2.36."""
 
-from __future__ import annotations
-
 from pytest_pveha.sim.servers import generated_files
 from pytest_pveha.sim.servers.accounts import ACCOUNTS, FILES, GROUPS, group_line
 from pytest_pveha.sim.servers.commands.registry import command

@@ -1,7 +1,5 @@
 """Requests that the cluster may refuse."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

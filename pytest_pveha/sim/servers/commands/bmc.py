@@ -4,8 +4,6 @@ Wording, and how long it tries in vain (20.1 s, with -C or without): ipmitool 1.
 against a port that says nothing.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from pytest_pveha.sim.servers.commands.registry import command

@@ -3,8 +3,6 @@
 Exit statuses and messages: ceph(8), and the tool as it is known from Pacific on.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

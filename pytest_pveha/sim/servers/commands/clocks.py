@@ -1,7 +1,5 @@
 """Where a node gets its time from: chronyc(1), version 4.6, as its configuration says."""
 
-from __future__ import annotations
-
 from pytest_pveha.sim.servers import generated_files
 from pytest_pveha.sim.servers.commands.registry import command
 from pytest_pveha.sim.servers.shell import Invocation, Result

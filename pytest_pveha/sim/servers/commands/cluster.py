@@ -1,8 +1,6 @@
 """The cluster's tools: pvecm, corosync's, ha-manager, pveversion. Outputs as recorded on a PVE 9.1.9 control plane;
 those with a quorum device, and where nothing runs, on corosync 3.1.7 with corosync-qdevice 3.0.3."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 Exit statuses: curl(1), 22 (HTTP error with --fail), 28 (timed out), 90 (public key does not match the pinned one).
 """
 
-from __future__ import annotations
-
 import json
 import re
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """qm disk move and pct move-volume. Refusals: qemu-server 9.2.6, move_vm_disk; pve-container 6.1.16, move_volume."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from pytest_pveha.sim.servers.commands.new_guests import COPYING, task_of

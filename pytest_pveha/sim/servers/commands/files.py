@@ -1,7 +1,5 @@
 """Reads, writes, lists and tests files. Wording: GNU coreutils 9.7."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Packet filters: nft and iptables, as far as needed to cut one node from others."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

@@ -1,7 +1,5 @@
 """reboot, poweroff and shutdown: the node goes down in good order, by the site's shutdown policy: systemctl(1)."""
 
-from __future__ import annotations
-
 from pytest_pveha.sim.servers.commands.registry import command
 from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.shell import Invocation, Result

@@ -3,8 +3,6 @@
 A container's monitor and its init are one process here. Format: lxc-info(1) with -p -H; lxc-attach of LXC 5.0.2.
 """
 
-from __future__ import annotations
-
 from pytest_pveha.sim.servers.commands.registry import command, option
 from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.shell import Invocation, Result

@@ -1,7 +1,5 @@
 """qm and pct."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import replace

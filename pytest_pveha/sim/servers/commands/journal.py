@@ -1,7 +1,5 @@
 """journalctl."""
 
-from __future__ import annotations
-
 import json
 import re
 from datetime import UTC, datetime

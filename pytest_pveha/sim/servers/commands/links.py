@@ -1,7 +1,5 @@
 """Network cards, bridges, guests' cards, their addresses and neighbours: ip(8) of iproute2 6.15."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

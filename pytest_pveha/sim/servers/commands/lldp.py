@@ -1,7 +1,5 @@
 """The neighbours of a node's NICs: lldpctl, in the format ``keyvalue``. Proxmox VE doesn't install it."""
 
-from __future__ import annotations
-
 from pytest_pveha.sim.servers.commands.registry import command
 from pytest_pveha.sim.servers.facts import digest
 from pytest_pveha.sim.servers.shell import Invocation, Result

@@ -4,8 +4,6 @@ Wording of ping: iputils 20240905 (Debian 13). Keys and types of the stats map: 
 latency is the round trip in microseconds (libknet.h, struct knet_link_stats).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 

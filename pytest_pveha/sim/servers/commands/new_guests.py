@@ -3,8 +3,6 @@
 Each has steps, between which a node may die. Sources: qemu-server 9.2.6, API2/Qemu.pm; pve-manager 9.2, VZDump.pm.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import replace

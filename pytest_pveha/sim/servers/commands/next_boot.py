@@ -4,8 +4,6 @@ Sources: systemd 252 and 257 in containers of Debian 12 and 13 (``systemd-analyz
 udev/net/link-config.c); OpenZFS 2.4, cmd/zdb/zdb.c (dump_cachefile) and zpool-list(8).
 """
 
-from __future__ import annotations
-
 from pytest_pveha.sim.servers.commands.registry import command, option
 from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.shell import Invocation, Result

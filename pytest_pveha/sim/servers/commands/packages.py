@@ -1,7 +1,5 @@
 """dpkg-query and apt-get: the installed packages, and those that are pending."""
 
-from __future__ import annotations
-
 import re
 
 from pytest_pveha.sim.servers.commands.registry import command, option

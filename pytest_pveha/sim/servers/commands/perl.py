@@ -1,7 +1,5 @@
 """perl, for the programs of test guests. Each is known by its first line; contract tests run the real ones."""
 
-from __future__ import annotations
-
 import json
 
 from pytest_pveha.sim.servers.batches import Batch

@@ -1,7 +1,5 @@
 """Our program that pings guests and nodes across the guests' networks."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

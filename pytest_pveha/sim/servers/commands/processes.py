@@ -1,7 +1,5 @@
 """Processes: ps and pgrep."""
 
-from __future__ import annotations
-
 import re
 
 from pytest_pveha.clock import SECOND

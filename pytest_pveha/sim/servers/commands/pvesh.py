@@ -1,7 +1,5 @@
 """pvesh: the node's own API, as root. Wording: pve-manager 9.2, PVE/CLI/pvesh.pm."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 

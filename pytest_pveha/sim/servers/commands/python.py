@@ -1,7 +1,5 @@
 """python3, for our programs on a node. Each is known by its first line; tests/daemons runs the real ones."""
 
-from __future__ import annotations
-
 import json
 
 from pytest_pveha.clock import SECOND

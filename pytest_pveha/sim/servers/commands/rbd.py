@@ -1,7 +1,5 @@
 """``rbd``, and the program that loads a scratch image. Statuses and messages: recorded on Ceph 16.2.15."""
 
-from __future__ import annotations
-
 import json
 
 from pytest_pveha.sim.servers.commands.registry import command, option

@@ -1,7 +1,5 @@
 """Registers the commands of a simulated node, and reads their options."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

@@ -3,8 +3,6 @@
 Formats: multipath-tools 0.9 (libmultipath/print.c), lsblk(8), pvs(8); tests/daemons has real replies.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

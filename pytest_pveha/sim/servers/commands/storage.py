@@ -4,8 +4,6 @@ Formats: pvesm and pvesr as pve-storage 9.1 (CLI/pvesm.pm) and pve-manager 9.2 (
 open-iscsi 2.1 (``iscsiadm -m session`` without a session ends with status 21); proc_pid_mounts(5) and findmnt(8).
 """
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 from pathlib import PurePosixPath

@@ -1,7 +1,5 @@
 """System information, and the commands that every script uses."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """pvenode's task commands, which use the API's own list (pve-manager 9.2.11, PVE/CLI/pvenode.pm)."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

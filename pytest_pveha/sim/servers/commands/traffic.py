@@ -1,7 +1,5 @@
 """tc and modprobe, and streams over SSH in the background. Outputs as recorded with iproute2 6.15."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """systemctl and systemd-run, as systemd 257 prints."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime
 from fnmatch import fnmatchcase

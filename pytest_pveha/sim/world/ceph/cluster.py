@@ -1,7 +1,5 @@
 """The Ceph of one world: makes its parts and connects them."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.ceph_spec import RELEASES, CephSpec, PoolSpec

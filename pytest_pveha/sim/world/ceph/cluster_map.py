@@ -1,7 +1,5 @@
 """The layer of Ceph's mons, managers and placement groups, on which recovery, OSDs and reports stand."""
 
-from __future__ import annotations
-
 from pytest_pveha.sim.world.ceph.core import CephCore
 from pytest_pveha.sim.world.ceph.groups import Groups
 from pytest_pveha.sim.world.ceph.io import Io

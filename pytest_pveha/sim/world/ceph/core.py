@@ -1,7 +1,5 @@
 """The lowest layer of a simulated Ceph: its daemons, pools and flags, and what all its parts ask of them."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from typing import TYPE_CHECKING

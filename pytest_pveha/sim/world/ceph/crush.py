@@ -6,8 +6,6 @@ are others (``chooseleaf`` draws again from the root: chooseleaf_descend_once). 
 leaves a hole until it is out. A real map has the same properties, but chooses other numbers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from math import log

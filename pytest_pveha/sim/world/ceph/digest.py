@@ -4,8 +4,6 @@ OSDs report to the manager, and it reports to the mons every few seconds; withou
 stands. Measured on Pacific: states of placement groups lag by seconds. Source: mgr_stats_period 5 s.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ A change of the map only touches the groups of its OSDs, and the sums are kept u
 on peering, placement group states and pg_temp; the order of a state's words is Ceph's own.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Protocol

@@ -5,8 +5,6 @@ complain about a group that is inactive or undersized after a minute (mon_pg_stu
 once. So they may report one inactive group while all are (measured on Pacific).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import cached_property

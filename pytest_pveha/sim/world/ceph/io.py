@@ -6,8 +6,6 @@ group is enough to stall it. A guest whose node is cut off from the public netwo
 Ceph 18.2.7, tests/real_runs/ceph).
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND

@@ -4,8 +4,6 @@ The writer's log has the form of the real program's (tests/daemons/recorded/ceph
 typical for disks, not measured.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Ceph's data: pools, placement groups, OSDs and mons."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from pytest_pveha.sim.timeline import ScheduledEvent

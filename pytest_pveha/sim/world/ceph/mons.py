@@ -9,8 +9,6 @@ active one has sent no beacon for 30 s (mon_mgr_beacon_grace). Source: Ceph's do
 daemons on one machine): writes stall for 15.6 to 16.9 s when a host's mon and OSDs are stopped together.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -8,8 +8,6 @@ after the loss of both networks of a host down at 27.2 s, stall 28.2 s, and 7.6 
 the cluster network alone a stall of 25 s.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 

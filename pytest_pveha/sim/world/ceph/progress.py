@@ -1,7 +1,5 @@
 """The manager's progress events: what is under way, and how far it has come (ceph progress, module progress)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 from uuid import NAMESPACE_OID, uuid5

@@ -4,8 +4,6 @@ An OSD takes part in one copy as the source and in one as the target (osd_max_ba
 target that is too full. Source: Ceph's documentation, osd_max_backfills, backfillfull_ratio, osd set.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND

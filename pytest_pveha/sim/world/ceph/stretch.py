@@ -4,8 +4,6 @@ When a whole room is down, half of the copies are enough to serve clients, until
 Source: Ceph's documentation ("Stretch clusters"); seen on Pacific: degraded_stretch_mode 30.5 s after the cut.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

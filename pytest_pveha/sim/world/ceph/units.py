@@ -5,8 +5,6 @@ an hour it stays failed until ``systemctl reset-failed``. Source: Ceph's unit fi
 (RestartSec=10, StartLimitBurst, StartLimitInterval=30min); systemd.unit(5).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

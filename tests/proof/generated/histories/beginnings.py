@@ -1,7 +1,5 @@
 """Each site is accepted only once. Its histories are branches of that beginning."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 A change is a generator: it does its work, yields, and undoes it. It gets one of the guests with a promised RTO.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager

@@ -1,7 +1,5 @@
 """Draw a history from a seed: what happens to a site after its acceptance was complete."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from random import Random
 

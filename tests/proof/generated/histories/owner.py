@@ -1,7 +1,5 @@
 """Play a history as the site's owner. After each step the owner writes a record, and the oracle judges it."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The healthy sites on which histories begin. They are few and small, because each must first be accepted."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.support.spared_site import SPARE

@@ -4,8 +4,6 @@
 drawing may change. HISTORY=N or HISTORY=FIRST-LAST plays those seeds instead.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Try what a record promises, in forks of the simulated site. No code of a run takes part."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from math import inf
 

@@ -1,7 +1,5 @@
 """What the owner does to the cluster, and what the oracle tries in forks. All of this runs in the site's process."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

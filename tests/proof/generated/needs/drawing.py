@@ -5,8 +5,6 @@ only a copy can show a need. Quick boots of nodes and a smaller database save CP
 would be very small, so most get more memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from random import Random
 

@@ -1,7 +1,5 @@
 """The owner of a site with needs: a first acceptance, then the lines and the commands that the record proposes."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -3,8 +3,6 @@
 SEEDS=N or SEEDS=FIRST-LAST names the sites. With PROOF_TABLES=FOLDER, each site adds a row to FOLDER/needs.jsonl.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.oracle import Broken

@@ -1,7 +1,5 @@
 """When things happen in a site's year, and how the time between them passes."""
 
-from __future__ import annotations
-
 from datetime import date, datetime, time, timedelta
 from random import Random
 from typing import NamedTuple

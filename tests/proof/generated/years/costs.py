@@ -1,7 +1,5 @@
 """What a time has cost a site, by the simulator's own record, and the goals for a year."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime

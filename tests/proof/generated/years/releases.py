@@ -3,8 +3,6 @@
 By its changelog, pve-manager had a release in each of the 14 months to August 2026. The other shares are guesses.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from random import Random

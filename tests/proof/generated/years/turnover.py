@@ -4,8 +4,6 @@ The site stays as healthy as it was drawn: HA has room for the guests of any one
 that, because HA then spreads the others differently.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from random import Random

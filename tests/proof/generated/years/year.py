@@ -3,8 +3,6 @@
 The owner does only what the commands print. After each renewal, the oracle cuts the nodes that it has spared.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

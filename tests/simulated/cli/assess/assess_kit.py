@@ -1,7 +1,5 @@
 """A simulated site in the test's own process, and its assessment by each way in."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator, Mapping

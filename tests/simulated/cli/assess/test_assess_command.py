@@ -1,7 +1,5 @@
 """The command ``pveha assess``: bad input, the forms of its result, and its exit codes."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from html.parser import HTMLParser

@@ -1,7 +1,5 @@
 """`pveha assess` reads a site once by each way in, and refuses one that is larger than supported."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

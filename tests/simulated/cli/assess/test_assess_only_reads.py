@@ -1,7 +1,5 @@
 """``pveha assess`` only reads, by every way in. The simulated site itself notes all that reaches it."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """During an outage ``pveha assess`` says what is down, what HA does, and how long to wait."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any

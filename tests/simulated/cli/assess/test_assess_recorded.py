@@ -3,8 +3,6 @@
 The file has each state's replies as far as they differ from the healthy cluster's.
 """
 
-from __future__ import annotations
-
 import json
 from copy import deepcopy
 from functools import cache

@@ -4,8 +4,6 @@ pve2 lost power at 17:17:23, and its HA guests were recovered at 17:19:30. pve3 
 itself at 17:22:19, and got `pvecm expected 1` at 17:24:08.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from functools import cache

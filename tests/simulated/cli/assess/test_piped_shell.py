@@ -1,7 +1,5 @@
 """Shells over pipes and the API through pvesh, with this machine's sh and Perl, and a pvesh of the test's own."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

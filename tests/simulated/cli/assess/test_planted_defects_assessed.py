@@ -1,7 +1,5 @@
 """Each planted defect that shows without a fault is named by ``pveha assess`` over SSH, and some by a token alone."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.cli.assess.assessment import Assessment

@@ -1,7 +1,5 @@
 """``pveha runbook`` drafts with the site's own names and times, and leaves the rest to people."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from datetime import date

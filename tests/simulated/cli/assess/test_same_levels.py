@@ -1,7 +1,5 @@
 """A finding has the same level in ``pveha assess``, ``pveha check``, the readiness tests and a destructive run."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Each lasting HA state has a way out, and its commands never move a guest that may run."""
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import replace
 from pathlib import Path

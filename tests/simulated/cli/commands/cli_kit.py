@@ -1,7 +1,5 @@
 """What the tests of the command line share: ``pveha`` as a process of its own, in an environment of its own."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A terminal for each test, and one running site that looks real for all that only read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The commands of the Jenkinsfile and of the systemd service, to be run without either."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

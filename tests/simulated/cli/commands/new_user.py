@@ -1,7 +1,5 @@
 """What a new user does with an inventory that ``pveha init`` wrote: add the consent that the plan asks for."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

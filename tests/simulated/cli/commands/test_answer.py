@@ -1,7 +1,5 @@
 """``pveha answer``: the question of a run that lives is answered, or listed; anything else is told plainly."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """``pveha list``, ``explain`` and the inventory's ``levels`` know every test and every code."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``pveha check`` on inventories that are right: what it says, and that it leaves everything alone."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, date, datetime, timedelta
 from functools import partial

@@ -1,7 +1,5 @@
 """``pveha check`` and the backup server: each finding is a line that says what to do."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """``pveha check`` when one thing about a real site is wrong: one clear message, and nothing is broken."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

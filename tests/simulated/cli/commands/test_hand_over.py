@@ -1,7 +1,5 @@
 """An empty cluster gets its record, and the job alone proves the guests that move in later."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

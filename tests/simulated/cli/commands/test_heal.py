@@ -1,7 +1,5 @@
 """``pveha heal``: what a run left broken is put right, or it is said that it is not."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

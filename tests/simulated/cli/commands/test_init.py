@@ -1,7 +1,5 @@
 """``pveha init`` on a simulated site that looks like somebody's: five nodes, Ceph, two links, a backup server."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """``pveha init`` on a site whose backups are vzdump files."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

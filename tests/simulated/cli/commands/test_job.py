@@ -1,7 +1,5 @@
 """The unattended job in a folder that has only an inventory. tests/proof/generated/histories plays a year of it."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

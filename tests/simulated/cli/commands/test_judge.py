@@ -1,7 +1,5 @@
 """``pveha judge``: the record alone gives the verdict, and anything else is said."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

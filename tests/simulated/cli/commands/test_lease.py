@@ -1,7 +1,5 @@
 """``pveha lease``: who holds a cluster, shown; and broken only when that is asked for. And stops from elsewhere."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What the list of repairs says where the drawn sites of ``tests/proof`` don't lead."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.proof.generated.defective_site import starts_and_ha, type_on

@@ -1,7 +1,5 @@
 """The command line as a whole: version, schemas, exit codes, interruptions."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import signal

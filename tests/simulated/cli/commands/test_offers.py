@@ -1,7 +1,5 @@
 """The plan offers the permissions that remove its obstacles, and one run with them completes the record."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

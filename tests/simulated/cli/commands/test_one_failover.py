@@ -1,7 +1,5 @@
 """Forecast, readiness checks, plan and run agree about what becomes of a guest. The sites state their right results."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -3,8 +3,6 @@
 pytest tests/simulated/cli/commands/test_one_night.py -m proof -s
 """
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

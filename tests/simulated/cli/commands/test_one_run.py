@@ -1,7 +1,5 @@
 """One consent and the ordered command give the record, with exactly the gaps that the plan has named."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

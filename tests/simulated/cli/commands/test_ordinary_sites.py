@@ -4,8 +4,6 @@ Each is described by ``pveha init`` as a real one; only objectives and consent a
 readiness tests use that inventory. Faults would take hours there, so they hit the copy that ``pveha simulate`` makes.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

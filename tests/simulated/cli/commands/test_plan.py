@@ -1,7 +1,5 @@
 """``pveha plan`` and ``pveha approve``: what a run would do, said beforehand, and signed by a second person."""
 
-from __future__ import annotations
-
 import json
 import re
 from datetime import datetime, timedelta

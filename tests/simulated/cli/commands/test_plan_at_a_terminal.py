@@ -1,7 +1,5 @@
 """On a terminal, the plan offers only a consent whose effects it has shown, and then names a step that can work."""
 
-from __future__ import annotations
-
 import os
 import pty
 import subprocess

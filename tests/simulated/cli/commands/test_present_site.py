@@ -1,7 +1,5 @@
 """The record and ``pveha due`` follow a simulated site that changes after its run."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

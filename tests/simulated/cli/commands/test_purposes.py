@@ -1,7 +1,5 @@
 """A consent grants what it was proposed for. Anything wider is refused before it changes something."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

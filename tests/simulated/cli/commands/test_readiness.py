@@ -1,7 +1,5 @@
 """``pveha readiness``: many sites at the same time, a line for each, and the worst exit code."""
 
-from __future__ import annotations
-
 import signal
 import time
 from pathlib import Path

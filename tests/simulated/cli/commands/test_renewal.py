@@ -1,7 +1,5 @@
 """After an update, the job renews the record with one evacuation and one power cut."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Proxmox VE renews a node's certificate, on a simulated site that is reached like a real one."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

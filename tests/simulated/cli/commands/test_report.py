@@ -1,7 +1,5 @@
 """``pveha report``: the reports again, from the journal, without touching sealed evidence."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

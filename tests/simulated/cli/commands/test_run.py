@@ -1,7 +1,5 @@
 """``pveha run``: the suites run from any folder, with the ids that they have everywhere."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

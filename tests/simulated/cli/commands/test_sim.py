@@ -1,7 +1,5 @@
 """``pveha sim``: a site to look around in with stock tools, until somebody ends it."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """``pveha soak``: runs until the time is up, and what they add up to."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

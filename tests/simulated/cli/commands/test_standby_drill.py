@@ -1,7 +1,5 @@
 """A standby's way from ``pveha init`` to its record, its runbook and the next quarter."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime, timedelta
 

@@ -1,7 +1,5 @@
 """``pveha check``, ``plan`` and ``init`` on the first day: stock nodes, a node that is off, and a mistyped token."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

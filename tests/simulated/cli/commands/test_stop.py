@@ -1,7 +1,5 @@
 """``pveha stop``: whoever holds the site is asked to end; nobody there is said so."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.inventory import load

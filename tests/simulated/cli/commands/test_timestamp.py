@@ -1,7 +1,5 @@
 """``pveha timestamp`` and what ``pveha verify`` says of it, with an authority on this machine."""
 
-from __future__ import annotations
-
 import subprocess
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """``pveha verify``: what holds of a seal, in words and as exit code."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

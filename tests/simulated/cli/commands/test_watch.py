@@ -1,7 +1,5 @@
 """``pveha watch`` as a user types it: it measures an update, changes nothing, and never harms the user's command."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

@@ -1,7 +1,5 @@
 """A real night's journals (three nodes of Proxmox VE 9.2, without our own lines), and ways to export them."""
 
-from __future__ import annotations
-
 import json
 import lzma
 from collections.abc import Iterable, Iterator

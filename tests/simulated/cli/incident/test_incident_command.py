@@ -1,7 +1,5 @@
 """``pveha incident`` with files as people save them, with bad input, and after a simulated run."""
 
-from __future__ import annotations
-
 import bz2
 import gzip
 import json

@@ -1,7 +1,5 @@
 """People paste excerpts. One with a bad line gets no all-clear, and a quiet one raises no alarm."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

@@ -1,7 +1,5 @@
 """What the real night lacks: its power loss of pve1 at 15:38:26, with other lines before and after it."""
 
-from __future__ import annotations
-
 from math import inf
 
 import pytest

@@ -1,7 +1,5 @@
 """A real night against an independent record of it. Fewer lines may tell less, but never anything false."""
 
-from __future__ import annotations
-
 from functools import cache
 from itertools import combinations
 

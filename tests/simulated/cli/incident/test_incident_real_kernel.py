@@ -1,7 +1,5 @@
 """Journals of Proxmox VE 9.2 in which pve3 ran its own kernel: softdog reset it, and later it panicked."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.simulated.cli.incident.incident_kit import at, examined, kinds, of_nodes, recorded

@@ -1,7 +1,5 @@
 """Updates of a lasting site. Each line in a node's file is one that it has installed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pytest_pveha.sim.world.model import Node

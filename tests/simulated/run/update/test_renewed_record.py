@@ -1,7 +1,5 @@
 """An accepted site is updated. Its record is complete afterwards, and the job has nothing to do."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A run's stage on an in-process simulated site, without the probes that measure it. It empties pve2."""
 
-from __future__ import annotations
-
 import json
 from contextlib import nullcontext
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A guest that could migrate stops only if the consent names it for that: to make room, or to have its boot timed."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.errors import PreflightRefused

@@ -1,7 +1,5 @@
 """What a colleague does between a run's death and its heal stays. What our fault has caused is repaired."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

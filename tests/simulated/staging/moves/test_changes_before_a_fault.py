@@ -1,7 +1,5 @@
 """What a colleague has done to a guest stays, also if a later fault of ours hits that guest."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

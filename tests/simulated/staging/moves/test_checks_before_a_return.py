@@ -1,7 +1,5 @@
 """A guest stays where it works if its node has lost what it needs, or its HA rule wants it elsewhere."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.observe.state.snapshot import take_with_retries

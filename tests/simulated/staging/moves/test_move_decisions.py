@@ -1,7 +1,5 @@
 """Which guests move where, which are shut down, and when a node isn't emptied at all."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace

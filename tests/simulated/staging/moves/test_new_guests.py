@@ -1,7 +1,5 @@
 """A node is also emptied of the guests that others start there during its evacuation."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.errors import PreflightRefused

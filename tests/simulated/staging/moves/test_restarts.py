@@ -1,7 +1,5 @@
 """A guest that we stop and start again is back when it offers what it offered before."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """A migration that disturbs corosync is reported, and no further guest leaves its node."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.errors import PreflightRefused

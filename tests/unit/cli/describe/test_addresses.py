@@ -1,7 +1,5 @@
 """``init`` and ``assess`` keep the addresses of nodes and BMCs that this machine reaches. Nothing is contacted."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

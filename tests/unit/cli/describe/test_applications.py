@@ -1,7 +1,5 @@
 """``pveha init`` writes a probe of an application only if that has worked from this machine."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What changed on a site is told by key, and an update leaves what people wrote."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """``git add .`` takes no secret that ``pveha init`` wrote."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

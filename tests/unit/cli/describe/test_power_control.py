@@ -1,7 +1,5 @@
 """``pveha init`` offers the ways to switch a node without a BMC, and asks only what the user wants to tell."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pytest_pveha.cli.describe.draft import Draft, Machine

@@ -1,7 +1,5 @@
 """``pveha init`` proposes entries for ProxLB's tags, which work once the user has filled them in."""
 
-from __future__ import annotations
-
 from ruamel.yaml import YAML
 
 from pytest_pveha.cli.describe.draft import Draft

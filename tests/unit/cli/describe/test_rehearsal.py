@@ -1,7 +1,5 @@
 """The simulated copy of a site has its names, and nothing by which the real site could be reached."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pytest_pveha.cli.describe.draft import Draft, by_id

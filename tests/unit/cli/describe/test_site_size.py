@@ -1,7 +1,5 @@
 """A cluster that is larger than supported is refused after two requests. Its inventory stays usable."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """On a cluster without HA guests, ``pveha init`` asks which VLANs they will use."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

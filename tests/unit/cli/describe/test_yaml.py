@@ -1,7 +1,5 @@
 """An inventory that we write is read back as what it was, whatever its values are."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

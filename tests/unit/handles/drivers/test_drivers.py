@@ -1,7 +1,5 @@
 """Drivers of BMCs and PDUs: each has its own keys in the inventory, and registers itself."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Literal

@@ -1,7 +1,5 @@
 """A refused login is not tried again, whoever wants to."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.clock import SECOND, Instant, LiveClock

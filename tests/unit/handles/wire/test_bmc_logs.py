@@ -1,7 +1,5 @@
 """What the entries of a BMC's event log mean, by IPMI and by Redfish."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

@@ -1,7 +1,5 @@
 """Redfish services that lie: whatever a document says, the client gives a value of its type or a SiteError."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Callable

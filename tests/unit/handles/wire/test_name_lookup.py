@@ -1,7 +1,5 @@
 """Names are looked up in one place, with an end to the waiting; and whatever knows an address reaches an IPv6 one."""
 
-from __future__ import annotations
-
 import errno
 import re
 import socket

@@ -1,7 +1,5 @@
 """The parts of the API client that need no server."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What is blanked in logs and messages, and what is left alone."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from collections.abc import Iterator

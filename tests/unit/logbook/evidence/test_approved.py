@@ -1,7 +1,5 @@
 """The second signature of a run is bound into its evidence: each way in which it does not hold is found."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

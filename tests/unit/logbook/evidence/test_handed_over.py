@@ -1,7 +1,5 @@
 """A list of signers counts only if it isn't part of what an auditor is handed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

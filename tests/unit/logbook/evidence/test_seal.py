@@ -1,7 +1,5 @@
 """Seal and verify: whatever changes in a run folder after the seal is found, by us and by stock tools."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

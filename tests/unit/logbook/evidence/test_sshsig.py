@@ -1,7 +1,5 @@
 """Signatures: ssh-keygen takes ours, we take ssh-keygen's, and nothing else passes either."""
 
-from __future__ import annotations
-
 import base64
 import os
 import shutil

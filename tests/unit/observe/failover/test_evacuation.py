@@ -1,7 +1,5 @@
 """Where a node's guests go before its faults, and which of them must stop."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

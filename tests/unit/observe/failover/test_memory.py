@@ -1,7 +1,5 @@
 """Whether guests fit into the memory of other nodes."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

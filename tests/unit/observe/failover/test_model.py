@@ -1,7 +1,5 @@
 """Each guest's nodes, fate and certainty. The rules are those of pve-ha-manager 5.2."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """HA's choice of a node for each guest of a lost node."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What a run is compared with, and what changed on the site between two runs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Which differences between runs are changes, and which are noise."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

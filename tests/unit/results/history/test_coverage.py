@@ -1,7 +1,5 @@
 """What was ever shown on which node or guest: by accepted tests alone, of runs whose folders hold."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What one night leaves for the next: whose turn it was, and what a killed run had proven."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A guest inherits nothing from an earlier one that had its number."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The store of earlier runs saves time, and changes nothing: what a folder doesn't prove, no stored row proves."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """What is due, and how it is told: in a calendar, on the page of all sites, and to Prometheus."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, date, datetime, timedelta
 from pathlib import Path

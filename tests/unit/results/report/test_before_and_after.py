@@ -1,7 +1,5 @@
 """After an update, page one and the job's mail say what has changed."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

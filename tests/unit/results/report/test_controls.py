@@ -1,7 +1,5 @@
 """Laws and standards: what supports each requirement exists, and the page shows its results."""
 
-from __future__ import annotations
-
 from itertools import chain
 
 import pytest

@@ -1,7 +1,5 @@
 """Terminal and report show each guest's downtime, and the part of it that healing caused."""
 
-from __future__ import annotations
-
 from pytest_pveha.judge.stored_verdict import GuestStops, Outage
 from pytest_pveha.results.report import downtime, scope
 from pytest_pveha.results.report.values import read_verdict

@@ -1,7 +1,5 @@
 """Page one of a cluster without HA guests promises only what was measured."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.judge.stored_come_back import ComeBack

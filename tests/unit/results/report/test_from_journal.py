@@ -1,7 +1,5 @@
 """From the journal to the sealed page: what the judge gives, whatever it gives, can be shown, sealed and verified."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

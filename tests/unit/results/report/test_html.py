@@ -1,7 +1,5 @@
 """The content, order and accessibility of report.html, and the escaping of text from the site."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from html.parser import HTMLParser

@@ -1,7 +1,5 @@
 """Page one of a run: Did it pass? What does that cover? What do I do next?"""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The run's summary on the terminal, and its messages in JUnit."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The outages in the report's tables."""
 
-from __future__ import annotations
-
 from pytest_pveha.judge.timeline import ChartedAnswers, ProbeTimeline
 from pytest_pveha.results.report.timeline import AnswerGap, gaps
 

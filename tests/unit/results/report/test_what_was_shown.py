@@ -1,7 +1,5 @@
 """Reports lead with what a run showed, are green only for what happened, and tell one cause once."""
 
-from __future__ import annotations
-
 import lzma
 from dataclasses import replace
 from functools import cache

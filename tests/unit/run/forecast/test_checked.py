@@ -1,7 +1,5 @@
 """The judge compares a forecast with the journal; report and history keep the result."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The rows of the forecast, from the API's replies alone."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """A plan calls each fault's dry run with arguments that fit it."""
 
-from __future__ import annotations
-
 from inspect import signature
 from typing import Any
 from unittest.mock import MagicMock

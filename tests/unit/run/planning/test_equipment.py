@@ -1,7 +1,5 @@
 """What the nodes lack for a fault is found beforehand, and concerns only the faults and nodes that need it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import replace

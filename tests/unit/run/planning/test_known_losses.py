@@ -1,7 +1,5 @@
 """A plan warns before it stops a guest that has lost a service in an earlier restart."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.logbook.kinds import RecoveryTimes, Services, Timed

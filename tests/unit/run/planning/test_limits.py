@@ -1,7 +1,5 @@
 """A plan warns if its own estimate exceeds a limit or the window. A limit that nobody has set is none."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 from pathlib import Path

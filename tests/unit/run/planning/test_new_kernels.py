@@ -1,7 +1,5 @@
 """A plan announces that its run will boot another kernel, and names the gaps that the record will then have."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

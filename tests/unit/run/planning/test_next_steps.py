@@ -1,7 +1,5 @@
 """A plan names the next step with its command, and never advises a run that is known to be refused."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """An acceptance that outlasts a night gets several, and a run that has used its window well says how many remain."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 from pathlib import Path

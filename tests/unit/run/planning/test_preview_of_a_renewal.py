@@ -1,7 +1,5 @@
 """A plan shows only what is due, unless its run could do more, or later runs rely on it."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A proposed consent says whether production crashes, and asks after the first loss only if it does."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The plan announces the e-mails of replication jobs whose target it takes down."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """A site isn't ready if no node can be emptied, no copy restored, or the token expires during the run."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The plan names each need of a guest that neither a test guest nor production will show on its recovery node."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

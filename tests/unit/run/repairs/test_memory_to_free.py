@@ -1,7 +1,5 @@
 """Memory gets one answer: it suffices for all demands together, and asks no node for more than it must."""
 
-from __future__ import annotations
-
 from pytest_pveha.run.repairs.memory import GIB, Arrivals, memory_to_free
 
 NODES = ("pve1", "pve2", "pve3")

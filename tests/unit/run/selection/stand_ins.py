@@ -1,7 +1,5 @@
 """Stand-ins for suite tests, with the footprint that their marks would give them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from types import SimpleNamespace
 from typing import Any

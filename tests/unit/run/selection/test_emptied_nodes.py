@@ -1,7 +1,5 @@
 """A test for which production leaves a node relies on those guests, whatever its fault is."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

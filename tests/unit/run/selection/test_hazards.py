@@ -1,7 +1,5 @@
 """Only a result that makes a later fault unsafe stops that fault."""
 
-from __future__ import annotations
-
 import pytest
 
 from pytest_pveha.hooks import session  # noqa: F401  (these two define the codes)

@@ -1,7 +1,5 @@
 """What the inventory puts out of scope."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any, cast
 

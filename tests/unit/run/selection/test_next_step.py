@@ -1,7 +1,5 @@
 """What a run does next when a node can't be emptied, or a step doesn't fit its window."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

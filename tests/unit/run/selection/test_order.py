@@ -1,7 +1,5 @@
 """The order of a run, and which power losses the scope ``covering`` needs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A test's estimate grows with the site's boots and migrations."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from math import inf
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A run is continued with the tests that it has left."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

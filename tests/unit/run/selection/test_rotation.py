@@ -1,7 +1,5 @@
 """Which guests a test of single guests takes. ``acceptance/test_whose_turn.py`` tests whose turn it is."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any

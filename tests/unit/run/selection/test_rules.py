@@ -1,7 +1,5 @@
 """``select`` chooses from plain values: no pytest session, and no site."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """A consent for one scope allows no scope that breaks more."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

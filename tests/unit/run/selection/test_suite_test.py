@@ -1,7 +1,5 @@
 """What the marks and fixtures of a test say of it."""
 
-from __future__ import annotations
-
 from datetime import date
 from types import SimpleNamespace
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """Production isn't left to an untried watchdog without notice, and the watchdog's harmless test comes first."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

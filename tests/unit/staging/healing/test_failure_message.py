@@ -1,7 +1,5 @@
 """A heal that fails names the guests that are down or away."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """A guest without HA is started only when that neither races its node nor improves a result."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

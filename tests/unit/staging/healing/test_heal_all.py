@@ -1,7 +1,5 @@
 """Healing takes over from dead runs only."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """What HA does not bring back by itself is asked for: moved or started, each at most once a minute."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

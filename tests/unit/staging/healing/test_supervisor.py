@@ -1,7 +1,5 @@
 """The supervisor acts when the run has really ended, not while it is still on its way out."""
 
-from __future__ import annotations
-
 import os
 import select
 import signal

@@ -1,7 +1,5 @@
 """Healing clears away what a killed run wrote in canaries, and nowhere else."""
 
-from __future__ import annotations
-
 from pytest_pveha.errors import Unreachable
 from pytest_pveha.handles.guests.agent import Inside, ProgramResult
 from pytest_pveha.staging.healing.heal_all import _sweep

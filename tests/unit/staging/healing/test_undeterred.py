@@ -1,7 +1,5 @@
 """Healing goes on where it cannot be written down, and in the order of what it costs to wait."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A fault of our own: a node whose clock nobody sets."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from pytest_pveha.api import (
