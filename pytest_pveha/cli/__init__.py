@@ -1,7 +1,7 @@
 """The command ``pveha``, for sites, runs and evidence. A run itself is ``pytest --inventory FILE``.
 
 Each command has a module in ``commands``, and the larger ones do their work in a subpackage. This package may import
-all others. Heavy imports stay inside the commands that need them, so that ``pveha --help`` is fast.
+all others. The commands import heavy modules with ``lazy``, so that ``pveha --help`` is fast.
 """
 
 import argparse
@@ -51,6 +51,10 @@ from pytest_pveha.cli.commands import (
 from pytest_pveha.cli.output import complain
 from pytest_pveha.cli.sites import inventories_of
 from pytest_pveha.errors import HealFailed, InventoryError, PvehaError, SiteBusy, SiteDirty, UsageError
+lazy from pytest_pveha.handles import transcript
+lazy from pytest_pveha.inventory import load
+lazy from pytest_pveha.logbook.unsealed import has_any_entry
+lazy from pytest_pveha.run.crash_notice import crash_notice
 
 USAGE = 4
 CANT_TELL = 6
@@ -160,13 +164,8 @@ def _warn_of_crashes(options: argparse.Namespace) -> None:
     paths = inventories_of(options)
     if not paths or options.command_name in _TELL_CRASHES_THEMSELVES:
         return
-    from pytest_pveha.logbook.unsealed import has_any_entry
-
     if not has_any_entry(os.environ):  # the usual case needs no inventory
         return
-    from pytest_pveha.inventory import load
-    from pytest_pveha.run.crash_notice import crash_notice
-
     for path in paths:
         with suppress(PvehaError):  # the command reports what is wrong with its inventory
             if notice := crash_notice(load(path)):
@@ -175,8 +174,6 @@ def _warn_of_crashes(options: argparse.Namespace) -> None:
 
 def _run(options: argparse.Namespace) -> int:
     """Warn of crashed runs, then run the command, with a transcript if asked for. Return its exit code."""
-    from pytest_pveha.handles import transcript
-
     _warn_of_crashes(options)
     title = f"{__version__}: pveha {options.command_name}"
     with transcript.writing(options.transcript, title) if options.transcript else nullcontext():

@@ -6,7 +6,10 @@ from collections.abc import Iterable, Sequence
 from importlib import metadata
 from pathlib import Path
 
+lazy from _pytest.config.findpaths import locate_config
+
 from pytest_pveha.terms.pytest_ids import file_of
+lazy from pytest_pveha.run.selection.suite_files import SUITES, default_paths
 
 
 def pytest_command(arguments: Sequence[str], *, own_tests: bool = True) -> list[str]:
@@ -16,10 +19,6 @@ def pytest_command(arguments: Sequence[str], *, own_tests: bool = True) -> list[
     arguments name. Everywhere else pytest gets the ``default_paths``, and no configuration that could belong to
     another project.
     """
-    from _pytest.config.findpaths import locate_config
-
-    from pytest_pveha.run.selection.suite_files import SUITES, default_paths
-
     words = [sys.executable, "-m", "pytest"]
     if not metadata.entry_points(group="pytest11", name="pveha"):
         words += ["-p", "pytest_pveha.plugin"]
@@ -35,8 +34,6 @@ def pytest_command(arguments: Sequence[str], *, own_tests: bool = True) -> list[
 
 def with_paths(words: Iterable[str]) -> list[str]:
     """Return pytest's arguments, with test ids as reports print them as paths that pytest finds from this folder."""
-    from pytest_pveha.run.selection.suite_files import SUITES
-
     own = tuple(f"{SUITES.relative_to(root).as_posix()}/" for root in (SUITES.parent, SUITES.parents[1]))
     return [
         str(SUITES / word.partition("suites/")[2]) if word.startswith(own) and not _is_here(word) else word

@@ -3,6 +3,7 @@
 import argparse
 
 from pytest_pveha.errors import UsageError
+lazy from pytest_pveha.inventory.values import host_port, jump_host
 
 TOKEN = "PVEHA_TOKEN_SECRET"
 BMC = "PVEHA_BMC_PASSWORD"
@@ -11,8 +12,6 @@ BMC = "PVEHA_BMC_PASSWORD"
 
 def ssh_jump(text: str) -> str:
     """Parse the value of ``--ssh-jump``."""
-    from pytest_pveha.inventory.values import jump_host
-
     try:
         return jump_host(text)
     except ValueError as error:
@@ -21,8 +20,6 @@ def ssh_jump(text: str) -> str:
 
 def api_endpoint(url: str) -> tuple[str, int]:
     """Return host and port of the API's address."""
-    from pytest_pveha.inventory.values import host_port
-
     try:
         if "://" in url and not url.startswith("https://"):
             raise ValueError

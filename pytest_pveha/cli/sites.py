@@ -4,13 +4,10 @@ import argparse
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import complain
 from pytest_pveha.errors import InventoryError, UsageError
-
-if TYPE_CHECKING:
-    from pytest_pveha.inventory import InventoryFile
+lazy from pytest_pveha.inventory import InventoryFile, load
 
 UNUSABLE = 4
 """The exit code if an inventory can't be read."""
@@ -31,8 +28,6 @@ def load_sites(paths: Sequence[Path]) -> tuple[list[InventoryFile], bool]:
     Raises:
         UsageError: a folder has no inventory, or two inventories have the same site name, and so the same run folders.
     """
-    from pytest_pveha.inventory import load
-
     sites: dict[str, InventoryFile] = {}
     all_read = True
     for path in _files(paths):

@@ -7,7 +7,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy from testinfra.backend import base as testinfra_backend
+lazy from testinfra.host import Host
 
 from pytest_pveha.clock import READ, SECOND, Clock, Deadline, Instant, seconds_left
 from pytest_pveha.errors import ProtocolError, SiteError
@@ -28,10 +31,6 @@ from pytest_pveha.handles.shell_reading import (
     results,
 )
 from pytest_pveha.handles.wire.ssh import CommandResult, Ssh
-
-if TYPE_CHECKING:
-    from testinfra.backend import base as testinfra_backend
-    from testinfra.host import Host
 
 _PROCESS = re.compile(r"^\s*(?P<pid>[0-9]{1,10})\s+(?P<age>[0-9]{1,10})\s+(?P<args>.*)$")
 # match the program itself (a shell whose command contains `/usr/bin/kvm -id 102` is no guest) and its first such option

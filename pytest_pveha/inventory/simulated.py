@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from typing import Annotated, Any, Literal
 
 from pydantic import BeforeValidator, Field, WithJsonSchema
 
@@ -39,10 +39,8 @@ from pytest_pveha.inventory.values import (
     kind,
 )
 from pytest_pveha.terms.guest_id import GuestId
-
-if TYPE_CHECKING:
-    from pytest_pveha.inventory.model import Inventory
-    from pytest_pveha.inventory.workload import Guest, Probe
+lazy from pytest_pveha.inventory.model import Inventory
+lazy from pytest_pveha.inventory.workload import Guest, Probe
 
 
 def _seconds(value: object) -> float:

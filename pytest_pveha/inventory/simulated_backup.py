@@ -1,15 +1,13 @@
 """How the simulator plays the backup server of a site whose inventory has a block `backup`."""
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pydantic import Field
 
 from pytest_pveha.inventory.base import Block
 from pytest_pveha.inventory.values import GuestIdText, Label, PositiveDuration, Size, StorageId, Word
 from pytest_pveha.terms.guest_id import GuestId
-
-if TYPE_CHECKING:
-    from pytest_pveha.inventory.model import Inventory
+lazy from pytest_pveha.inventory.model import Inventory
 
 
 class SimulatedBackup(Block):

@@ -14,14 +14,14 @@ from typing import Final
 from urllib.parse import quote
 
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.cluster.cluster_lease import ACT
-from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.open_runs import state_home
 from pytest_pveha.logbook.private import private_directory
 from pytest_pveha.results.history.present_site import ListedRun as ListedRun
 from pytest_pveha.whole_files import write_whole
+lazy from pytest_pveha.handles.cluster.cluster_lease import ACT
+lazy from pytest_pveha.handles.node import Node
+lazy from pytest_pveha.handles.site import Site
 
 NAME: Final = "pveha-runs"
 MOST: Final = 50

@@ -13,6 +13,11 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
+lazy from pytest_pveha.clock import SECOND, LiveClock
+lazy from pytest_pveha.sim.points import DefectError
+lazy from pytest_pveha.sim.site import SimulatedSite
+lazy from pytest_pveha.sim.spec import SiteSpec
+
 IDLE_LIMIT = 120.0
 """Real seconds without participants after which a site ends."""
 NEW_OBJECTS = 50_000
@@ -30,11 +35,6 @@ def main() -> int:
     parser.add_argument("--idle", type=float, default=IDLE_LIMIT, help="seconds that it waits for somebody")
     options = parser.parse_args()
     gc.set_threshold(NEW_OBJECTS)
-    from pytest_pveha.clock import SECOND, LiveClock
-    from pytest_pveha.sim.points import DefectError
-    from pytest_pveha.sim.site import SimulatedSite
-    from pytest_pveha.sim.spec import SiteSpec
-
     try:
         spec = SiteSpec.from_json(json.load(sys.stdin))
     except ValueError as error:

@@ -5,13 +5,20 @@ import gc
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import complain, prose, reading, say
 from pytest_pveha.errors import SiteBusy
-
-if TYPE_CHECKING:
-    from pytest_pveha.acceptance.document import AcceptanceDocument
+lazy from pytest_pveha.acceptance.after_a_job import take_mark_of_job
+lazy from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, FACTS, AcceptanceDocument
+lazy from pytest_pveha.acceptance.folder import PAGE, write_record
+lazy from pytest_pveha.acceptance.new_outages import search_journals
+lazy from pytest_pveha.acceptance.requirements import by_name
+lazy from pytest_pveha.extensions import load_usable
+lazy from pytest_pveha.inventory import load
+lazy from pytest_pveha.results.report import terminal
+lazy from pytest_pveha.results.report.terminal import Styled, ending
+lazy from pytest_pveha.run.present import look_between_runs, unseen
+lazy from pytest_pveha.terms.verdicts import exit_code
 
 _MOST_ROWS = 10
 
@@ -53,16 +60,6 @@ def _names(text: str) -> list[str]:
 
 def run(options: argparse.Namespace, *, brief: bool = False) -> int:
     """Write, seal and print the record, or with ``brief`` only its verdict. Return the verdict's exit code."""
-    from pytest_pveha.acceptance.after_a_job import take_mark_of_job
-    from pytest_pveha.acceptance.folder import PAGE, write_record
-    from pytest_pveha.acceptance.new_outages import search_journals
-    from pytest_pveha.acceptance.requirements import by_name
-    from pytest_pveha.extensions import load_usable
-    from pytest_pveha.inventory import load
-    from pytest_pveha.results.report.terminal import Styled, ending
-    from pytest_pveha.run.present import look_between_runs, unseen
-    from pytest_pveha.terms.verdicts import exit_code
-
     inventory = load(options.inventory)
     load_usable(complain)  # runs may have used a site's own measures
     follows_a_job = take_mark_of_job(options.reports / inventory.name)
@@ -107,9 +104,6 @@ def run(options: argparse.Namespace, *, brief: bool = False) -> int:
 
 def lines(page: AcceptanceDocument) -> Iterator[str]:
     """Yield the acceptance record for the terminal: its facts, the first rows of its main tables, and its summary."""
-    from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, FACTS
-    from pytest_pveha.results.report import terminal
-
     summary = page.summary
     yield f"{summary.subject} (SIMULATED)" if summary.simulated else summary.subject
     yield from (f"  {name:<15}{text}" for name, text in summary.facts.items())

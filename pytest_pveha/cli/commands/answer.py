@@ -6,6 +6,10 @@ from pathlib import Path
 from pytest_pveha.cli.output import say
 from pytest_pveha.errors import UsageError
 from pytest_pveha.terms.pasting import shell_word
+lazy from pytest_pveha.faults.safety.runs_on_nodes import remembered
+lazy from pytest_pveha.inventory import load
+lazy from pytest_pveha.logbook.operator_questions import MEANINGS, OperatorInbox, login
+lazy from pytest_pveha.run.read_only import visited
 
 ANSWERED = 0
 NOBODY_ASKS = 1
@@ -43,8 +47,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """List the run's open questions, or store the answer to one where the run looks for it. Return the exit code."""
-    from pytest_pveha.logbook.operator_questions import MEANINGS, OperatorInbox, login
-
     inbox = OperatorInbox(Path(options.asks).name.rpartition("-")[2])  # a folder's name ends with the run's id
     if options.inventory is not None:
         return _elsewhere(options.inventory, inbox.run, options.step)
@@ -75,10 +77,6 @@ def _list(run: str, lines: list[str]) -> int:
 
 def _elsewhere(inventory: Path, run: str, step: str | None) -> int:
     """Print the questions of another machine's run, as the nodes remember them. Return the exit code."""
-    from pytest_pveha.faults.safety.runs_on_nodes import remembered
-    from pytest_pveha.inventory import load
-    from pytest_pveha.run.read_only import visited
-
     if step is not None:
         raise UsageError("STEP can't be used with --inventory: only the machine that asked takes an answer")
     with visited(load(inventory), begin=False) as site:

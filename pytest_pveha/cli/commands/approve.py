@@ -5,6 +5,9 @@ from pathlib import Path
 
 from pytest_pveha.cli.output import row, say
 from pytest_pveha.errors import EvidenceError, UsageError
+lazy from pytest_pveha.results.report.plan import PlanPage
+lazy from pytest_pveha.run.approval import approve
+lazy from pytest_pveha.run.plan import digest, parse
 
 RISKS_UNKNOWN = "This file doesn't list further risks, such as an untried watchdog. `pveha plan --json` writes them."
 
@@ -31,10 +34,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Sign the plan with the approver's key, and write the signature beside it. Then print what was approved."""
-    from pytest_pveha.results.report.plan import PlanPage
-    from pytest_pveha.run.approval import approve
-    from pytest_pveha.run.plan import digest, parse
-
     try:
         path, allowed_signers_line = approve(options.plan, options.key, options.identity)
     except EvidenceError as error:

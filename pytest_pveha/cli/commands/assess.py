@@ -8,18 +8,23 @@ import shutil
 import sys
 from contextlib import AbstractContextManager, closing, redirect_stdout
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import complain, say, write_file
 from pytest_pveha.cli.questions import confirm
 from pytest_pveha.cli.site_options import TOKEN, api_endpoint, ssh_jump
 from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import PvehaError, UsageError, printable
-
-if TYPE_CHECKING:
-    from pytest_pveha.cli.assess.assessment import Assessment
-    from pytest_pveha.cli.assess.ways_in import WayIn
-    from pytest_pveha.handles.wire.piped_shell import RootAccess
+lazy from pytest_pveha import extensions
+lazy from pytest_pveha.cli.assess import page, text
+lazy from pytest_pveha.cli.assess.assessment import Assessment, assess_cluster, assess_inventory
+lazy from pytest_pveha.cli.assess.ways_in import WayIn, as_root, by_token
+lazy from pytest_pveha.cli.describe.node_addresses import CONTACT
+lazy from pytest_pveha.handles.wire.first_contact import certificate
+lazy from pytest_pveha.handles.wire.piped_shell import LocalMachine, RootAccess, own_ssh
+lazy from pytest_pveha.handles.wire.tls import Trust
+lazy from pytest_pveha.inventory import load
+lazy from pytest_pveha.inventory.secrets import SecretRef
+lazy from pytest_pveha.run.planning.token_roles import under_policy
 
 EXITS = {"ok": 0, "warning": 0, "fail": 1, "unknown": 6}
 PLUGIN_EXITS = {"ok": 0, "warning": 1, "fail": 2, "unknown": 3}
@@ -79,8 +84,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Print the result; return its exit code."""
-    from pytest_pveha.cli.assess import page, text
-
     try:
         if options.html is not None and not options.html.absolute().parent.is_dir():
             raise UsageError(f"{options.html.parent}: there is no such folder; make it first")
@@ -107,10 +110,6 @@ def run(options: argparse.Namespace) -> int:
 
 def _assess(options: argparse.Namespace) -> Assessment:
     """Assess the target by the way that fits its kind. UsageError for an option of another kind of target."""
-    from pytest_pveha import extensions
-    from pytest_pveha.cli.assess.assessment import assess_cluster, assess_inventory
-    from pytest_pveha.inventory import load
-
     kind = _kind(options.target)
     clock = LiveClock()
     for options_kind, names in _OPTIONS.items():
@@ -140,9 +139,6 @@ def as_root_at(
     options: argparse.Namespace, clock: Clock, tell: Progress, command: str
 ) -> AbstractContextManager[WayIn]:
     """Return a context manager for root access to the cluster: by SSH to the target, or on this node without one."""
-    from pytest_pveha.cli.assess.ways_in import as_root
-    from pytest_pveha.handles.wire.piped_shell import LocalMachine
-
     if options.target is not None:
         return as_root(*_login(options, clock), clock, tell)
     if shutil.which("pvesh") is None:
@@ -154,8 +150,6 @@ def as_root_at(
 
 def _login(options: argparse.Namespace, clock: Clock) -> tuple[str, RootAccess]:
     """Return the name of the target's SSH login, and the access to it through the user's own ssh."""
-    from pytest_pveha.handles.wire.piped_shell import own_ssh
-
     login = _LOGIN.fullmatch(options.target)
     if login is None or not 0 < int(login["port"] or 22) < 2**16:
         raise UsageError(f"{options.target!r} is no target; expected root@NODE, https://NODE:8006 or an inventory")
@@ -175,15 +169,9 @@ def _login(options: argparse.Namespace, clock: Clock) -> tuple[str, RootAccess]:
 
 def _by_token(options: argparse.Namespace, clock: Clock) -> AbstractContextManager[WayIn]:
     """Return a context manager for access by API token. The user must confirm a certificate that no option trusts."""
-    from pytest_pveha.cli.assess.ways_in import by_token
-    from pytest_pveha.handles.wire.tls import Trust
-    from pytest_pveha.inventory.secrets import SecretRef
-
     place = api_endpoint(options.target)
     token = options.token_id or TOKEN_ID
     if not options.token_file and not os.environ.get(TOKEN):
-        from pytest_pveha.run.planning.token_roles import under_policy
-
         user, _, name = TOKEN_ID.partition("!")
         otherwise = "\n".join(under_policy(TOKEN_ID, "PVEAuditor"))
         raise UsageError(
@@ -205,9 +193,6 @@ def _may_ask() -> bool:
 
 def _confirmed(host: str, port: int, clock: Clock) -> str:
     """Return the fingerprint of the certificate that the API shows, once the user has confirmed it."""
-    from pytest_pveha.cli.describe.node_addresses import CONTACT
-    from pytest_pveha.handles.wire.first_contact import certificate
-
     shown = certificate(host, port, clock, clock.deadline(CONTACT))
     shows = f"{host}:{port} shows the certificate {shown}"
     if not _may_ask():

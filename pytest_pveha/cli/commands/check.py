@@ -8,7 +8,6 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import COLUMN, instructions, prose, say
 from pytest_pveha.clock import LiveClock
@@ -18,11 +17,19 @@ from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.packages import install_lines
 from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.repairs import Repair, is_listed
-
-if TYPE_CHECKING:
-    from pytest_pveha.inventory import InventoryFile
-    from pytest_pveha.results.history.present_site import PresentSite
-    from pytest_pveha.run.planning.answer import PreflightAnswer
+lazy from pytest_pveha import extensions
+lazy from pytest_pveha.acceptance.repairs import repairs
+lazy from pytest_pveha.acceptance.status import status_with
+lazy from pytest_pveha.cli.asking import ask_site
+lazy from pytest_pveha.cli.named_tests import unknown_tests
+lazy from pytest_pveha.inventory import InventoryFile, consent_refusal, load, node_digest
+lazy from pytest_pveha.inventory.power import controls
+lazy from pytest_pveha.results.history.present_site import PresentSite
+lazy from pytest_pveha.run.planning.alerts import check_expected
+lazy from pytest_pveha.run.planning.answer import PreflightAnswer
+lazy from pytest_pveha.terms.left_out import NO_TEST_GUESTS
+lazy from pytest_pveha.terms.production import never_crashes
+lazy from pytest_pveha.terms.site_size import too_large
 
 READY = 0
 NOT_READY = 1
@@ -64,20 +71,13 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Check the inventory, and then whether its site is ready. Print what needs attention; return the exit code."""
-    from pytest_pveha.inventory import load
-
     site = load(options.inventory)
     if site.model.alerts is not None:
-        from pytest_pveha.run.planning.alerts import check_expected
-
         check_expected(site)
     screen = Screen(verbose=options.verbose or options.no_connect)
     _describe(screen, site, options.inventory)
     if options.no_connect:
         return READY
-    from pytest_pveha import extensions
-    from pytest_pveha.cli.asking import ask_site
-
     extensions.load()
     looks: list[PresentSite] = []
     with closing(ask_site(site, looks.append)) as asking:  # closes a site that was started for it, whatever ends us
@@ -94,9 +94,6 @@ def run(options: argparse.Namespace) -> int:
 
 def _repairs(site: InventoryFile, look: PresentSite) -> Sequence[Repair]:
     """Return the list of repairs, with what the runs in the default folder have found."""
-    from pytest_pveha.acceptance.repairs import repairs
-    from pytest_pveha.acceptance.status import status_with
-
     return repairs(status_with(Path("reports"), site, look, LiveClock().utc()), look.repairs)
 
 
@@ -179,8 +176,6 @@ def _height(text: str) -> int:
 
 def _describe(screen: Screen, site: InventoryFile, path: Path) -> None:
     """Print what the inventory alone tells."""
-    from pytest_pveha.inventory import node_digest
-
     model = site.model
     kind = "SIMULATED: no real system is touched" if site.simulated else "real"
     other_name = "" if site.name == model.cluster.name else f", site {site.name}"
@@ -269,8 +264,6 @@ def _ready_line(all_answers: list[PreflightAnswer]) -> str:
 
 def consent(site: InventoryFile) -> str:
     """Describe the inventory's consent in one line: what it grants, or why it is missing or would be refused."""
-    from pytest_pveha.inventory import consent_refusal
-
     given = site.model.consent
     if site.simulated and given is None:
         return "not needed, the cluster is simulated"
@@ -292,11 +285,6 @@ def consent(site: InventoryFile) -> str:
 
 def warnings(site: InventoryFile) -> Iterator[str]:
     """Yield valid settings that limit what a run proves, or that apply to no test."""
-    from pytest_pveha.cli.named_tests import unknown_tests
-    from pytest_pveha.terms.left_out import NO_TEST_GUESTS
-    from pytest_pveha.terms.production import never_crashes
-    from pytest_pveha.terms.site_size import too_large
-
     yield from unknown_tests(site)
     if size := too_large(len(site.model.nodes), len(site.model.guests)):
         yield f"the inventory has {size}; runs may be slow, and may end with “can't tell”"
@@ -311,8 +299,6 @@ def warnings(site: InventoryFile) -> Iterator[str]:
 
 def _power_warnings(site: InventoryFile) -> Iterator[str]:
     """Yield a warning for the nodes without power control, and one for each control that can't work."""
-    from pytest_pveha.inventory.power import controls
-
     if unswitchable := [name for name, has in controls(site.model).items() if not any(has)]:
         yield (
             f"{', '.join(unswitchable)}: no power control, so tests lose a node by isolation and cut no power; "

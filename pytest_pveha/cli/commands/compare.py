@@ -2,14 +2,17 @@
 
 import argparse
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.commands.judge import folder_of
 from pytest_pveha.cli.output import reading, row, say
 from pytest_pveha.errors import EvidenceError, UsageError
-
-if TYPE_CHECKING:
-    from pytest_pveha.results.history import HistoryEntry
+lazy from pytest_pveha import extensions
+lazy from pytest_pveha.results.comparison import baseline
+lazy from pytest_pveha.results.comparison.comparison import between
+lazy from pytest_pveha.results.history import HistoryEntry, read_runs
+lazy from pytest_pveha.results.history.folder import read_folder
+lazy from pytest_pveha.results.report.compared import row_in_words, since, word
+lazy from pytest_pveha.results.report.stored_run import StoredComparison
 
 NOT_WORSE = 0
 WORSE = 1
@@ -34,8 +37,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Pin or unpin OLD as the site's baseline if asked to, and compare it with NEW if given. Return the exit code."""
-    from pytest_pveha import extensions
-
     if options.new is None and not (options.pin or options.unpin):
         raise UsageError("name two run folders: pveha compare OLD NEW")
     extensions.load()  # verdicts may contain measures of theirs
@@ -49,8 +50,6 @@ def run(options: argparse.Namespace) -> int:
 
 def _pin(old: Path, *, pin: bool) -> None:
     """Make that run the baseline of its site; with ``pin=False``, remove the site's pinned baseline."""
-    from pytest_pveha.results.comparison import baseline
-
     try:
         if pin:
             _entry(old)  # raises if the folder was changed
@@ -64,11 +63,6 @@ def _pin(old: Path, *, pin: bool) -> None:
 
 def _compare(old: Path, new: Path) -> int:
     """Print how the new run differs from the old one. Return the exit code, which is ``WORSE`` for a regression."""
-    from pytest_pveha.results.comparison.comparison import between
-    from pytest_pveha.results.history import read_runs
-    from pytest_pveha.results.report.compared import row_in_words, since, word
-    from pytest_pveha.results.report.stored_run import StoredComparison
-
     before = _entry(old)
     after = _entry(new)
     # the site's other runs show which differences are usual
@@ -90,8 +84,6 @@ def _compare(old: Path, new: Path) -> int:
 
 def _entry(folder: Path) -> HistoryEntry:
     """Return the run's summary, as the site's history has it. UsageError if its folder was changed."""
-    from pytest_pveha.results.history.folder import read_folder
-
     try:
         return read_folder(folder)
     except EvidenceError as error:

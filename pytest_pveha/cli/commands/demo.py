@@ -15,6 +15,15 @@ from pytest_pveha.cli.commands import acceptance, plan
 from pytest_pveha.cli.output import prose, row, say
 from pytest_pveha.errors import UsageError
 from pytest_pveha.terms.head_start import HEAD_START
+lazy from pytest_pveha.cli import demo_inventory, grant_consent
+lazy from pytest_pveha.cli.pytest_command import pytest_command
+lazy from pytest_pveha.inventory import load
+lazy from pytest_pveha.logbook.evidence.manifest import RECORDS
+lazy from pytest_pveha.logbook.evidence.sshsig import throwaway_key
+lazy from pytest_pveha.run.planning.consent_block import approved
+lazy from pytest_pveha.run.planning.handover import Handover
+lazy from pytest_pveha.run.selection.rest import CONSENT_FILE, TYPED
+lazy from pytest_pveha.run.selection.suite_files import SUITES
 
 REPORTS = Path("reports")
 INVENTORY = Path("pveha-demo.yml")
@@ -65,8 +74,6 @@ def run(options: argparse.Namespace) -> int:
 
 def _three_commands() -> int:
     """Play init, plan and run; return the exit code. Both pytest processes start early, and wait for their turn."""
-    from pytest_pveha.run.selection.rest import CONSENT_FILE, TYPED
-
     options = _plan_options()
     # Where pytest-ansible is installed, the option --inventory is its own.
     tests = ["--quiet", f"--pveha-inventory={INVENTORY}", _reports_option(), "-m", "destructive"]
@@ -87,9 +94,6 @@ def _plan_options() -> argparse.Namespace:
 
 def _play(print_plan: Callable[[], int], proposal: Path, run_tests: Callable[[], int]) -> int:
     """Write the inventory, plan, and run the tests; return the exit code. The plan's consent is in ``proposal``."""
-    from pytest_pveha.cli import demo_inventory
-    from pytest_pveha.inventory import load
-
     if INVENTORY.exists():
         say()
         prose(f"{INVENTORY} exists, so the demo uses it. To begin with `pveha init` again, delete it.")
@@ -113,10 +117,6 @@ def _play(print_plan: Callable[[], int], proposal: Path, run_tests: Callable[[],
 
 def _plan_and_consent(print_plan: Callable[[], int], proposal: Path) -> int:
     """Print the plan, write its consent into the inventory, and return 0. If it proposes none, return its exit code."""
-    from pytest_pveha.cli import grant_consent
-    from pytest_pveha.run.planning.consent_block import approved
-    from pytest_pveha.run.planning.handover import Handover
-
     _show(_PLAN)
     code = print_plan()
     handed_over = proposal.read_text(encoding="utf-8")
@@ -134,8 +134,6 @@ def _plan_and_consent(print_plan: Callable[[], int], proposal: Path) -> int:
 
 def _results(site: Path) -> dict[Path, str]:
     """Return the reports and records of the site, each with what it is."""
-    from pytest_pveha.logbook.evidence.manifest import RECORDS
-
     reports = [file for file in sorted(site.glob("*/report.html")) if not file.parent.is_symlink()]
     return dict.fromkeys(reports, "report:") | dict.fromkeys(sorted(site.glob(f"{RECORDS}/*/*.pdf")), "record:")
 
@@ -162,8 +160,6 @@ def _show(command: str) -> None:
 
 
 def _shipped(name: str) -> Path:
-    from pytest_pveha.run.selection.suite_files import SUITES
-
     return SUITES.parent / "inventories" / name
 
 
@@ -192,8 +188,6 @@ def _selected_tests(cluster: str, selection: list[str], *, with_record: bool) ->
 
 def _key() -> Path:
     """Return the demo's throw-away signing key, and create it the first time. It stays: printed commands name it."""
-    from pytest_pveha.logbook.evidence.sshsig import throwaway_key
-
     key = REPORTS / "demo.signing-key"
     if not key.exists():
         throwaway_key(key, "throw-away key of the demo")
@@ -209,8 +203,6 @@ def _started_pytest(
     The user's own tests are left out, because they are written for a real site. This process imports ``imports`` while
     pytest works.
     """
-    from pytest_pveha.cli.pytest_command import pytest_command
-
     command = [*pytest_command(words, own_tests=False), *words]
     read_end, write_end = os.pipe()
     environment = {**os.environ, **variables, HEAD_START: str(read_end)}

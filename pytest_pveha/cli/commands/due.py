@@ -3,15 +3,16 @@
 import argparse
 from datetime import datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import complain, say
 from pytest_pveha.cli.sites import UNUSABLE, add_sites, load_sites
 from pytest_pveha.errors import UsageError
 from pytest_pveha.whole_files import rewrite
-
-if TYPE_CHECKING:
-    from pytest_pveha.results.overview.site import SiteStatus
+lazy from pytest_pveha.acceptance.overview import standing
+lazy from pytest_pveha.clock import LiveClock
+lazy from pytest_pveha.inventory import parse_duration
+lazy from pytest_pveha.results.overview.calendar import calendar
+lazy from pytest_pveha.results.overview.site import SiteStatus
 
 NOTHING_DUE = 0
 SOMETHING_DUE = 1
@@ -35,10 +36,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Print what is due; return the exit code."""
-    from pytest_pveha.acceptance.overview import standing
-    from pytest_pveha.clock import LiveClock
-    from pytest_pveha.results.overview.calendar import calendar
-
     now = datetime.fromisoformat(LiveClock().now().iso())
     until = now + timedelta(seconds=_seconds(options.within))
     sites, all_loaded = load_sites(options.sites)
@@ -83,8 +80,6 @@ def _day(moment: datetime) -> str:
 
 
 def _seconds(duration: str) -> float:
-    from pytest_pveha.inventory import parse_duration
-
     try:
         return parse_duration(duration) if duration else 0.0
     except ValueError as error:

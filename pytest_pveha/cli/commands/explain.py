@@ -3,15 +3,18 @@
 import argparse
 from collections.abc import Iterator
 from datetime import timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy import json
 
 from pytest_pveha.cli.output import instructions
 from pytest_pveha.errors import UsageError
 from pytest_pveha.terms.pytest_ids import without_file
 from pytest_pveha.terms.words import capital, scenario, sentence
-
-if TYPE_CHECKING:
-    from pytest_pveha.terms.finding import Code
+lazy from pytest_pveha import extensions
+lazy from pytest_pveha.clock import LiveClock
+lazy from pytest_pveha.run.planning import catalogue
+lazy from pytest_pveha.run.planning.codes import closest, every_code
+lazy from pytest_pveha.terms.finding import Code
 
 _EFFECTS: Final = {
     "fail": "it fails the test, and so the run",
@@ -38,10 +41,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Print the explanation of a finding's code or of a test. UsageError if the name is neither."""
-    from pytest_pveha import extensions
-    from pytest_pveha.run.planning import catalogue
-    from pytest_pveha.run.planning.codes import closest, every_code
-
     extensions.load()
     name = options.code.strip().removeprefix("[").removesuffix("]") if options.code.startswith("[") else options.code
     if (code := every_code().get(name)) is not None:
@@ -81,9 +80,5 @@ def _of_test(test: str, promise: str) -> Iterator[str]:
 
 
 def _waiver(test: str) -> Iterator[str]:
-    import json
-
-    from pytest_pveha.clock import LiveClock
-
     yield from ("", "waivers:", f"  - test: {json.dumps(test)}", '    reason: "WHY"', '    owner: "WHO"')
     yield f"    expires: {LiveClock().utc().date() + _WAIVED_FOR}"

@@ -7,6 +7,9 @@ from pathlib import Path
 
 from pytest_pveha.cli.output import complain, say
 from pytest_pveha.errors import EvidenceError
+lazy from pytest_pveha.acceptance.overview import list_site
+lazy from pytest_pveha.run.after_crash import CrashedRuns
+lazy from pytest_pveha.staging.healing.heal_all import heal_site
 
 HEALED = 0
 CANT_TELL = 6
@@ -41,10 +44,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Heal the site; return the exit code."""
-    from pytest_pveha.acceptance.overview import list_site
-    from pytest_pveha.run.after_crash import CrashedRuns
-    from pytest_pveha.staging.healing.heal_all import heal_site
-
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # closing the terminal mustn't leave a half-healed site
     last = ""
 

@@ -8,16 +8,25 @@ from contextlib import closing, suppress
 from datetime import UTC, datetime, time, timedelta
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.commands.assess import Progress, as_root_at
 from pytest_pveha.cli.output import complain, say, write_file
 from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import UsageError
-
-if TYPE_CHECKING:
-    from pytest_pveha.incident.outages import Incident
-    from pytest_pveha.inventory import InventoryFile
+lazy from pytest_pveha import extensions
+lazy from pytest_pveha.handles.cluster.cluster import Cluster
+lazy from pytest_pveha.handles.guests.guest import Nodes
+lazy from pytest_pveha.handles.node import Node
+lazy from pytest_pveha.incident import files, outages, page, stored, text
+lazy from pytest_pveha.incident.live import add_inventory, of_cluster
+lazy from pytest_pveha.incident.outages import Incident
+lazy from pytest_pveha.inventory import InventoryFile, load
+lazy from pytest_pveha.inventory.values import parse_duration
+lazy from pytest_pveha.results.history.history import history
+lazy from pytest_pveha.run.forecast.track_record import measured
+lazy from pytest_pveha.run.found_guests import with_found_guests
+lazy from pytest_pveha.run.read_only import visited
+lazy from pytest_pveha.run.result_files import ResultFiles
 
 _WEEK = "7 days"
 _FILES = (".json", ".jsonl", ".txt", ".log", ".gz", ".tgz", ".xz", ".bz2", ".zst", ".zip", ".tar")
@@ -53,11 +62,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Print the outages; return the exit code."""
-    from pytest_pveha import extensions
-    from pytest_pveha.incident import files, outages, page, stored, text
-    from pytest_pveha.inventory import load
-    from pytest_pveha.run.result_files import ResultFiles
-
     kind = _checked_kind(options)
     now = LiveClock().now().utc / SECOND
     evidence = None
@@ -121,8 +125,6 @@ def _kind(source: str) -> str:
 
 def parse_since(text: str, now: float) -> float:
     """Return the moment that ``--since`` means, in this machine's time zone. It takes journalctl's usual forms."""
-    from pytest_pveha.inventory.values import parse_duration
-
     today = datetime.fromtimestamp(now, UTC).astimezone().date()
     words = text.strip()
     day, _, hour = words.lower().partition(" ")
@@ -141,11 +143,6 @@ def parse_since(text: str, now: float) -> float:
 
 def _over_ssh(options: argparse.Namespace, since: float) -> Incident:
     """Read the nodes' journals as root, by SSH or on this node, and return the outages since then (epoch s)."""
-    from pytest_pveha.handles.cluster.cluster import Cluster
-    from pytest_pveha.handles.guests.guest import Nodes
-    from pytest_pveha.handles.node import Node
-    from pytest_pveha.incident.live import of_cluster
-
     clock = LiveClock()
     options.target = next(iter(options.sources), None)  # ``as_root_at`` logs in there
     with closing(Progress(clock, silent=False)) as tell, as_root_at(options, clock, tell, "incident") as way:
@@ -158,12 +155,6 @@ def _over_ssh(options: argparse.Namespace, since: float) -> Incident:
 
 def _of_inventory(inventory: InventoryFile, reports: Path, since: str) -> Incident:
     """Return the outages of the inventory's site, compared with its RTOs and with the times that its runs measured."""
-    from pytest_pveha.incident.live import add_inventory, of_cluster
-    from pytest_pveha.results.history.history import history
-    from pytest_pveha.run.forecast.track_record import measured
-    from pytest_pveha.run.found_guests import with_found_guests
-    from pytest_pveha.run.read_only import visited
-
     inventory = with_found_guests(inventory)
     past = history(reports, inventory.name, inventory.model.cluster.name, simulated=inventory.simulated)
     with visited(inventory) as site:

@@ -5,6 +5,8 @@ from pathlib import Path
 
 from pytest_pveha.cli.site_options import BMC, TOKEN, ssh_jump
 from pytest_pveha.errors import UsageError
+lazy from pytest_pveha.cli.init_new import write_inventory
+lazy from pytest_pveha.cli.init_update import update
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -66,12 +68,8 @@ def run(options: argparse.Namespace) -> int:
     if options.known_hosts and not options.known_hosts.expanduser().is_file():
         raise UsageError(f"--known-hosts {options.known_hosts}: there is no such file")
     if options.update:
-        from pytest_pveha.cli.init_update import update
-
         return update(Path(options.site), options)
     if options.write:
         raise UsageError("--write needs --update; a new inventory is written without it")
-    from pytest_pveha.cli.init_new import write_inventory
-
     write_inventory(options)
     return 0

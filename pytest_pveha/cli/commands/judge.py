@@ -4,16 +4,23 @@ import argparse
 import sys
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import complain, say
 from pytest_pveha.errors import EvidenceError, UsageError
 from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.sealed import is_sealed
 from pytest_pveha.whole_files import write_whole
-
-if TYPE_CHECKING:
-    from pytest_pveha.judge.stored_verdict import Verdict
+lazy from pytest_pveha.extensions import load_usable
+lazy from pytest_pveha.judge.own_measures import lacking
+lazy from pytest_pveha.judge.stored_verdict import Verdict
+lazy from pytest_pveha.judge.verdict import dump, judge
+lazy from pytest_pveha.logbook.evidence.manifest import extended_by_heal, read_as_sealed
+lazy from pytest_pveha.logbook.journal import read
+lazy from pytest_pveha.logbook.rules import other_rules, rules_of
+lazy from pytest_pveha.results.report.files import environment_of, reports
+lazy from pytest_pveha.results.report.stored_run import StoredRun
+lazy from pytest_pveha.results.report.terminal import summary_lines
+lazy from pytest_pveha.results.report.verbose import detail_lines
 
 SAME = 0
 DIFFERENT = 1
@@ -42,13 +49,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Judge the journal again and compare with verdict.json, or write that if it is missing. Return the exit code."""
-    from pytest_pveha.judge.verdict import dump
-    from pytest_pveha.logbook.evidence.manifest import extended_by_heal
-    from pytest_pveha.logbook.rules import other_rules, rules_of
-    from pytest_pveha.results.report.stored_run import StoredRun
-    from pytest_pveha.results.report.terminal import summary_lines
-    from pytest_pveha.results.report.verbose import detail_lines
-
     folder = folder_of(options.run_folder)
     verdict = judged(folder)
     rejudged = dump(verdict)
@@ -111,9 +111,6 @@ def _write_missing(path: Path, verdict: Verdict, dumped: bytes) -> int:
 
 def _write_report(folder: Path, verdict: Verdict) -> None:
     """Write the missing reports from the journal. Do nothing if report.html has content, or if the folder is sealed."""
-    from pytest_pveha.logbook.journal import read
-    from pytest_pveha.results.report.files import environment_of, reports
-
     if _bytes(folder / "report.html") or is_sealed(folder):
         return
     lines = read(folder / "journal.jsonl")
@@ -145,10 +142,6 @@ def judged(folder: Path) -> Verdict:
     Raises:
         EvidenceError: the journal can't be read, or was changed.
     """
-    from pytest_pveha.extensions import load_usable
-    from pytest_pveha.judge.verdict import judge
-    from pytest_pveha.logbook.evidence.manifest import read_as_sealed
-
     load_usable(complain)
     try:
         return judge(read_as_sealed(folder))
@@ -161,9 +154,6 @@ def judged(folder: Path) -> Verdict:
 
 def lacking_for(folder: Path) -> str:
     """Return which measures of the folder's journal aren't installed here, and what to do; empty if all are."""
-    from pytest_pveha.judge.own_measures import lacking
-    from pytest_pveha.logbook.evidence.manifest import read_as_sealed
-
     return lacking(read_as_sealed(folder))
 
 

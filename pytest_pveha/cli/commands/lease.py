@@ -4,6 +4,10 @@ import argparse
 from pathlib import Path
 
 from pytest_pveha.cli.output import say
+lazy from pytest_pveha.handles.cluster.cluster_lease import break_lease, lease_holder, seconds_left
+lazy from pytest_pveha.inventory import load
+lazy from pytest_pveha.run.read_only import visited
+lazy from pytest_pveha.staging.healing.heal_all import may_live
 
 FREE = 0
 HELD = 1
@@ -28,11 +32,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Show the holder; with ``--break``, release the cluster."""
-    from pytest_pveha.handles.cluster.cluster_lease import break_lease, lease_holder, seconds_left
-    from pytest_pveha.inventory import load
-    from pytest_pveha.run.read_only import visited
-    from pytest_pveha.staging.healing.heal_all import may_live
-
     with visited(load(options.inventory), begin=False) as site:
         holder = lease_holder(site.lease_on, site.clock, site.lease_folder)
         if holder is None:

@@ -1,8 +1,14 @@
 """``pveha list``: show the tests, the readiness checks, or the codes of findings."""
 
 import argparse
+lazy from itertools import groupby
 
 from pytest_pveha.cli.output import say
+lazy from pytest_pveha import extensions
+lazy from pytest_pveha.run.planning import catalogue
+lazy from pytest_pveha.run.planning.codes import every_code
+lazy from pytest_pveha.scenario.footprint import Risk
+lazy from pytest_pveha.terms.words import scenario
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -20,8 +26,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from pytest_pveha import extensions
-
     extensions.load()
     if options.codes:
         _codes()
@@ -32,12 +36,6 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _tests(*, verbose: bool) -> None:
-    from itertools import groupby
-
-    from pytest_pveha.run.planning import catalogue
-    from pytest_pveha.scenario.footprint import Risk
-    from pytest_pveha.terms.words import scenario
-
     harmless = {Risk.NOTHING: "tests that only read:", Risk.RESTORE: "tests that restore backups as copies:"}
     for risk, tests in groupby(catalogue.tests(), lambda test: test.risk):
         say(harmless.get(risk, f"tests that risk {risk}:"))
@@ -50,8 +48,6 @@ def _tests(*, verbose: bool) -> None:
 
 
 def _checks(*, verbose: bool) -> None:
-    from pytest_pveha.run.planning import catalogue
-
     say("readiness checks, which only read (a * marks those that can keep a run from breaking anything):")
     for check in catalogue.checks():
         say(f"  {'*' if check.blocks else ' '} {check.code.name:<24} {check.level:<8} {check.short}")
@@ -60,7 +56,5 @@ def _checks(*, verbose: bool) -> None:
 
 
 def _codes() -> None:
-    from pytest_pveha.run.planning.codes import every_code
-
     for name, code in sorted(every_code().items()):
         say(f"{name:<32} {code.level:<8} {code.meaning}")

@@ -5,6 +5,9 @@ from pathlib import Path
 
 from pytest_pveha.cli.sites import UNUSABLE, add_sites, load_sites
 from pytest_pveha.errors import UsageError
+lazy from pytest_pveha.acceptance.overview import standing
+lazy from pytest_pveha.clock import LiveClock
+lazy from pytest_pveha.terms.packages import extra_advice
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -24,10 +27,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Write the status of each site into a file for Prometheus' textfile collector. Return the exit code."""
-    from pytest_pveha.acceptance.overview import standing
-    from pytest_pveha.clock import LiveClock
-    from pytest_pveha.terms.packages import extra_advice
-
     try:
         from pytest_pveha.results.overview.metrics import write_metrics
     except ModuleNotFoundError:

@@ -8,7 +8,6 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 from tempfile import NamedTemporaryFile
-from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import prose, say
 from pytest_pveha.cli.pytest_command import pytest_command, with_paths
@@ -16,9 +15,10 @@ from pytest_pveha.errors import UsageError
 from pytest_pveha.terms.permissions import OPTIONS, guest_ids, pytest_option
 from pytest_pveha.terms.production import MODES
 from pytest_pveha.terms.purposes import PRESETS, SCOPES
-
-if TYPE_CHECKING:
-    from pytest_pveha.run.planning.handover import Handover
+lazy from pytest_pveha.cli.ask_offers import Answers
+lazy from pytest_pveha.cli.grant_consent import offer
+lazy from pytest_pveha.run.planning.handover import Handover
+lazy from pytest_pveha.run.selection.rest import CONSENT_FILE, TYPED
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -112,8 +112,6 @@ def run(options: argparse.Namespace) -> int:
     """
     if not _asks_for_consent(options) or not _is_at_a_terminal():
         return _plan(options, {})
-    from pytest_pveha.cli.ask_offers import Answers
-
     answers = Answers(_given_guests(options))
     is_interrupted = False
     shown_repairs: Sequence[str] = ()
@@ -142,9 +140,6 @@ def run(options: argparse.Namespace) -> int:
 
 def _plan_and_propose(options: argparse.Namespace) -> tuple[int, Handover | None]:
     """Return the plan's exit code, and what it hands over. A plan that proposes no consent prints itself instead."""
-    from pytest_pveha.run.planning.handover import Handover
-    from pytest_pveha.run.selection.rest import CONSENT_FILE
-
     with NamedTemporaryFile("r", encoding="utf-8") as proposal:
         code = _plan(options, {CONSENT_FILE: proposal.name})
         handed_over = proposal.read()
@@ -159,8 +154,6 @@ def show(handover: Handover) -> None:
 
 def _plan(options: argparse.Namespace, variables: dict[str, str]) -> int:
     """Let pytest print the plan, with these further environment variables, and return its exit code."""
-    from pytest_pveha.run.selection.rest import TYPED
-
     sys.stdout.flush()
     environment = {**os.environ, TYPED: planned_run(options), **variables}
     return subprocess.run(command(options), check=False, env=environment).returncode
@@ -172,8 +165,6 @@ def _is_at_a_terminal() -> bool:
 
 def _offer(options: argparse.Namespace, handover: Handover) -> bool:
     """Offer to write the proposed consent into the inventory, and return whether it was written."""
-    from pytest_pveha.cli.grant_consent import offer
-
     say()
     for warning in filter(None, (handover.short_window, handover.kernel_change)):
         say(f"warning: {warning}")

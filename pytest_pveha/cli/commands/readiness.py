@@ -11,16 +11,16 @@ from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.commands.soak import exit_code
 from pytest_pveha.cli.output import row, say
 from pytest_pveha.cli.pytest_command import pytest_on, run_folders
 from pytest_pveha.cli.sites import UNUSABLE, add_sites, load_sites
 from pytest_pveha.errors import UsageError
-
-if TYPE_CHECKING:
-    from pytest_pveha.inventory import InventoryFile
+lazy from pytest_pveha.inventory import InventoryFile
+lazy from pytest_pveha.results.report.stored_run import StoredRun
+lazy from pytest_pveha.results.report.summary import summarise
+lazy from pytest_pveha.terms.words import short
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,10 +125,6 @@ class _Pool:
         new_folders = sorted(set(run_folders(folder)) - earlier_folders)
         if not new_folders:
             return ReadinessResult(site.name, process.returncode, "", _trouble(printed), None)
-        from pytest_pveha.results.report.stored_run import StoredRun
-        from pytest_pveha.results.report.summary import summarise
-        from pytest_pveha.terms.words import short
-
         verdict = json.loads((new_folders[-1] / "verdict.json").read_bytes())
         why = short(summarise(StoredRun.read(verdict)).sentence)
         return ReadinessResult(site.name, process.returncode, verdict["verdict"], why, new_folders[-1])

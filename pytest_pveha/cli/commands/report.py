@@ -2,7 +2,8 @@
 
 import argparse
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
+lazy import json
 
 from pytest_pveha import __version__
 from pytest_pveha.cli.commands.judge import folder_of
@@ -10,9 +11,24 @@ from pytest_pveha.cli.output import complain, say
 from pytest_pveha.errors import EvidenceError, UsageError
 from pytest_pveha.terms.sealed import sealed_around
 from pytest_pveha.whole_files import write_whole
-
-if TYPE_CHECKING:
-    from pytest_pveha.judge.stored_verdict import Verdict
+lazy from pytest_pveha.clock import LiveClock
+lazy from pytest_pveha.extensions import load_usable
+lazy from pytest_pveha.judge.own_measures import lacking
+lazy from pytest_pveha.judge.stored_verdict import Verdict
+lazy from pytest_pveha.judge.verdict import dump, judge
+lazy from pytest_pveha.logbook.evidence.manifest import (
+    MANIFEST,
+    RENDERED,
+    SIGNATURE,
+    SIMULATED,
+    SIMULATED_TEXT,
+    read_as_sealed,
+)
+lazy from pytest_pveha.logbook.journal import being_written
+lazy from pytest_pveha.logbook.rules import other_rules, rules_of
+lazy from pytest_pveha.results.report.files import environment_of, reports
+lazy from pytest_pveha.results.report.pdf import pdf, require
+lazy from pytest_pveha.terms import words
 
 WRITTEN = 0
 
@@ -46,24 +62,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Write the reports; return the exit code."""
-    from pytest_pveha.clock import LiveClock
-    from pytest_pveha.extensions import load_usable
-    from pytest_pveha.judge.own_measures import lacking
-    from pytest_pveha.judge.verdict import dump, judge
-    from pytest_pveha.logbook.evidence.manifest import (
-        MANIFEST,
-        RENDERED,
-        SIGNATURE,
-        SIMULATED,
-        SIMULATED_TEXT,
-        read_as_sealed,
-    )
-    from pytest_pveha.logbook.journal import being_written
-    from pytest_pveha.results.report.files import environment_of, reports
-
     if options.pdf:
-        from pytest_pveha.results.report.pdf import require
-
         require()
     folder = folder_of(options.run_folder).resolve()
     journal = folder / "journal.jsonl"
@@ -88,8 +87,6 @@ def run(options: argparse.Namespace) -> int:
     if verdict.simulated:
         files[SIMULATED] = SIMULATED_TEXT.encode()
     if options.pdf:
-        from pytest_pveha.results.report.pdf import pdf
-
         files["report.pdf"] = pdf(files)
     _write(output, files)
     for name in files:
@@ -99,9 +96,6 @@ def run(options: argparse.Namespace) -> int:
 
 def _rendered(folder: Path, verdict: Verdict, now: str, *, sealed: bool) -> str:
     """Return when and from what the reports were created again, and what differs from the sealed ones."""
-    from pytest_pveha.logbook.rules import other_rules, rules_of
-    from pytest_pveha.terms import words
-
     text = f"{words.moment(now)}, from the journal, by pytest-pveha {__version__}"
     if not sealed:
         return text
@@ -112,8 +106,6 @@ def _rendered(folder: Path, verdict: Verdict, now: str, *, sealed: bool) -> str:
 
 
 def _sealed_verdict(folder: Path) -> Any:
-    import json
-
     try:
         return json.loads((folder / "verdict.json").read_bytes())["verdict"]
     except OSError, ValueError, KeyError, TypeError, RecursionError:

@@ -7,6 +7,9 @@ import sys
 from pathlib import Path
 
 from pytest_pveha.terms.purposes import SCOPES
+lazy from pytest_pveha.cli.pytest_command import pytest_command, with_paths
+lazy from pytest_pveha.inventory import load
+lazy from pytest_pveha.run.selection.rest import TYPED
 
 _SHORT = {
     "--preset": ("PRESET", "quick: the six classic tests, once each; acceptance: all for a complete record"),
@@ -51,9 +54,6 @@ def run(options: argparse.Namespace) -> int:
     if {"-h", "--help"} & {*options.pytest}:
         options.print_help()
         return 0
-    from pytest_pveha.inventory import load
-    from pytest_pveha.run.selection.rest import TYPED
-
     load(options.inventory)  # pytest would report its mistakes less clearly
     words = command(options)
     os.environ[TYPED] = shlex.join(["pveha", "run", str(options.inventory), *_arguments(options)])
@@ -63,8 +63,6 @@ def run(options: argparse.Namespace) -> int:
 
 def command(options: argparse.Namespace) -> list[str]:
     """Return pytest's command line. Of two -m the last one counts, which is the user's."""
-    from pytest_pveha.cli.pytest_command import pytest_command, with_paths
-
     arguments = _arguments(options)
     return [
         *pytest_command(arguments),

@@ -5,6 +5,17 @@ from pathlib import Path
 
 from pytest_pveha.cli.output import say, write_file
 from pytest_pveha.errors import UsageError
+lazy from pytest_pveha import extensions
+lazy from pytest_pveha.acceptance.answer import owners_answer, signed_times
+lazy from pytest_pveha.acceptance.status import read_status
+lazy from pytest_pveha.cli.runbook.draft import Signed, draft, is_untouched
+lazy from pytest_pveha.clock import LiveClock
+lazy from pytest_pveha.inventory import load
+lazy from pytest_pveha.readiness.organisation import GAP
+lazy from pytest_pveha.results.history import history
+lazy from pytest_pveha.results.report import stalls
+lazy from pytest_pveha.run.found_guests import with_found_guests
+lazy from pytest_pveha.run.read_only import visited
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -28,18 +39,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Read the site, and write the draft of its runbook, unless an edited file is in its place."""
-    from pytest_pveha import extensions
-    from pytest_pveha.acceptance.answer import owners_answer, signed_times
-    from pytest_pveha.acceptance.status import read_status
-    from pytest_pveha.cli.runbook.draft import Signed, draft
-    from pytest_pveha.clock import LiveClock
-    from pytest_pveha.inventory import load
-    from pytest_pveha.readiness.organisation import GAP
-    from pytest_pveha.results.history import history
-    from pytest_pveha.results.report import stalls
-    from pytest_pveha.run.found_guests import with_found_guests
-    from pytest_pveha.run.read_only import visited
-
     extensions.load()
     inventory = load(options.inventory)
     team = inventory.model.organisation
@@ -64,8 +63,6 @@ def run(options: argparse.Namespace) -> int:
 
 def _refuse_taken(path: Path) -> None:
     """Raise UsageError unless the path is free or holds an unedited draft."""
-    from pytest_pveha.cli.runbook.draft import is_untouched
-
     try:
         if not path.absolute().parent.is_dir():
             raise UsageError(f"{path.parent}: there is no such folder; make it first")

@@ -3,6 +3,9 @@
 import argparse
 import json
 
+lazy from pytest_pveha.inventory import json_schema
+lazy from pytest_pveha.judge.schema import verdict_schema
+
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
@@ -15,13 +18,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    if options.what == "inventory":
-        from pytest_pveha.inventory import json_schema
-
-        schema = json_schema()
-    else:
-        from pytest_pveha.judge.schema import verdict_schema
-
-        schema = verdict_schema()
+    schema = json_schema() if options.what == "inventory" else verdict_schema()
     print(json.dumps(schema, indent=2, ensure_ascii=False))
     return 0

@@ -10,17 +10,19 @@ import signal
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pytest_pveha import linux
 from pytest_pveha.cli.output import complain, say
 from pytest_pveha.errors import SiteError, UsageError
 from pytest_pveha.terms.pasting import shell_word
-
-if TYPE_CHECKING:
-    from pytest_pveha.handles.sim_client.process import Embedded
-    from pytest_pveha.inventory import InventoryFile
-    from pytest_pveha.sim.points import Point
+lazy from pytest_pveha.handles.drivers.ipmi import Ipmi
+lazy from pytest_pveha.handles.sim_client.process import Embedded, attach, start
+lazy from pytest_pveha.inventory import InventoryFile, load
+lazy from pytest_pveha.logbook.lease import Lease
+lazy from pytest_pveha.sim.defects import DEFECTS as known
+lazy from pytest_pveha.sim.defects import Site
+lazy from pytest_pveha.sim.points import ANSWERS, EVENTS, Point
+lazy from pytest_pveha.terms.signatures import signature
 
 DEFECTS = "defects"
 HOOKS = "hooks"
@@ -66,8 +68,6 @@ def run(options: argparse.Namespace) -> int:
 
 def _defects() -> int:
     """Print the planted defects as a table, and return the exit code."""
-    from pytest_pveha.sim.defects import DEFECTS as known
-
     # the widths of the columns
     name, test, verdict = (
         max(len(getattr(defect, key)) for defect in known.values()) for key in ("name", "caught_by", "verdict")
@@ -79,10 +79,6 @@ def _defects() -> int:
 
 def _hooks() -> int:
     """Print each call that a planted defect can use, with its meaning."""
-    from pytest_pveha.sim.defects import Site
-    from pytest_pveha.sim.points import ANSWERS, EVENTS
-    from pytest_pveha.terms.signatures import signature
-
     meanings: dict[str, str] = {}
     for name, member in vars(Site).items():
         if isinstance(member, property):
@@ -109,10 +105,6 @@ def _calls(method: str, points: Mapping[str, Point], *first: str) -> dict[str, s
 
 def _site(path: Path, speed: float | None) -> int:
     """Start the inventory's simulated site, and keep it running until the user ends it."""
-    from pytest_pveha.handles.sim_client.process import attach, start
-    from pytest_pveha.inventory import load
-    from pytest_pveha.logbook.lease import Lease
-
     inventory = load(path)
     simulator = inventory.model.simulator
     if simulator is None:
@@ -191,8 +183,6 @@ def _stop(site: Embedded) -> None:
 
 def _tell(site: Embedded, inventory: InventoryFile, speed: float) -> None:
     """Print commands that reach each node of the simulated site."""
-    from pytest_pveha.handles.drivers.ipmi import Ipmi
-
     api = site.inventory.model.cluster.api
     assert api is not None
     known = site.runtime / "known_hosts"

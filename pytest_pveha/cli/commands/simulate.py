@@ -3,15 +3,19 @@
 import argparse
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import say
 from pytest_pveha.errors import UsageError
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.pasting import shell_word
-
-if TYPE_CHECKING:
-    from pytest_pveha.inventory.people import Consent
+lazy from pytest_pveha.cli.commands import sim
+lazy from pytest_pveha.cli.describe.draft import Draft, by_id
+lazy from pytest_pveha.cli.describe.files import data_of, record_of, recorded, write_new
+lazy from pytest_pveha.cli.describe.rehearsal import rehearsal
+lazy from pytest_pveha.cli.describe.yaml_text import YamlText
+lazy from pytest_pveha.inventory import load, simulator_spec
+lazy from pytest_pveha.inventory.people import Consent
+lazy from pytest_pveha.terms.purposes import NIGHT, OF_UPDATES
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -34,12 +38,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Write the inventory of a simulated copy of a real site, for rehearsals. With ``--start``, also run that copy."""
-    from pytest_pveha.cli.describe.draft import Draft, by_id
-    from pytest_pveha.cli.describe.files import data_of, record_of, recorded, write_new
-    from pytest_pveha.cli.describe.rehearsal import rehearsal
-    from pytest_pveha.cli.describe.yaml_text import YamlText
-    from pytest_pveha.inventory import load, simulator_spec
-
     inventory: Path = options.inventory
     site = load(inventory)
     if site.simulated or not site.model.cluster.proxmox:
@@ -63,15 +61,11 @@ def run(options: argparse.Namespace) -> int:
     if not options.start:
         say(f"next:    {_first_command(shell_word(output), site.model.consent)}")
         return 0
-    from pytest_pveha.cli.commands import sim
-
     return sim.run(argparse.Namespace(what=str(output.absolute()), speed=None))
 
 
 def _first_command(copy: str, consent: Consent | None) -> str:
     """Return the command that rehearses what the site's consent allows. The copy has the same consent."""
-    from pytest_pveha.terms.purposes import NIGHT, OF_UPDATES
-
     if consent is None:
         return f"pveha run {copy} --pveha-scope covering"
     if consent.purpose == NIGHT:

@@ -17,6 +17,8 @@ from pytest_pveha.errors import UsageError
 from pytest_pveha.terms.durations import elapsed, length
 from pytest_pveha.terms.purposes import NIGHT
 from pytest_pveha.whole_files import rewrite
+lazy from pytest_pveha.inventory import load, parse_duration
+lazy from pytest_pveha.inventory.consent import purpose_refusal
 
 DIRTY = 7
 REJECTED = 1
@@ -69,9 +71,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Run pytest until the time is up; return the exit code of the worst run."""
-    from pytest_pveha.inventory import load, parse_duration
-    from pytest_pveha.inventory.consent import purpose_refusal
-
     try:
         seconds = parse_duration(options.duration)
     except ValueError as error:

@@ -2,14 +2,17 @@
 
 import argparse
 from datetime import datetime
-from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import say
 from pytest_pveha.cli.sites import UNUSABLE, add_sites, load_sites
 from pytest_pveha.errors import UsageError
-
-if TYPE_CHECKING:
-    from pytest_pveha.results.overview.site import SiteStatus
+lazy from pytest_pveha.acceptance.overview import known_standings, standing
+lazy from pytest_pveha.clock import LiveClock
+lazy from pytest_pveha.results.overview.index import changes, when_due, write_index
+lazy from pytest_pveha.results.overview.site import SiteStatus
+lazy from pytest_pveha.results.report.badges import of_run
+lazy from pytest_pveha.results.report.key_figures import NODE_LOSS
+lazy from pytest_pveha.terms.durations import length
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -27,10 +30,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Print a line for each site; return the exit code."""
-    from pytest_pveha.acceptance.overview import known_standings, standing
-    from pytest_pveha.clock import LiveClock
-    from pytest_pveha.results.overview.index import write_index
-
     now = datetime.fromisoformat(LiveClock().now().iso())
     sites, all_loaded = load_sites(options.sites)
     named_sites = [standing(options.reports, site, now) for site in sites]
@@ -72,9 +71,6 @@ def table(standings: list[SiteStatus], now: datetime) -> list[str]:
 
 def _row(site: SiteStatus, now: datetime) -> tuple[str, ...]:
     """Return the site's cells: name, acceptance, last test, due date and trend."""
-    from pytest_pveha.results.overview.index import when_due
-    from pytest_pveha.results.report.badges import of_run
-
     acceptance = "unknown"
     last_test = "none"
     if site.acceptance:
@@ -92,10 +88,6 @@ def _row(site: SiteStatus, now: datetime) -> tuple[str, ...]:
 
 def _recovery(site: SiteStatus) -> str:
     """Return the time that the record promises. Without one, return the last test's figures, and say so."""
-    from pytest_pveha.results.overview.index import changes
-    from pytest_pveha.results.report.key_figures import NODE_LOSS
-    from pytest_pveha.terms.durations import length
-
     if site.acceptance and site.acceptance.within and not site.open_run:
         return f"{NODE_LOSS}: within {length(site.acceptance.within)}"
     recoveries = [figure for figure in changes(site) if figure.startswith("Recovery")]

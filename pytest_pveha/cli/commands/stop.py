@@ -2,12 +2,14 @@
 
 import argparse
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import say
-
-if TYPE_CHECKING:
-    from pytest_pveha.inventory import InventoryFile
+lazy from pytest_pveha.faults.safety.runs_on_nodes import ask_to_stop
+lazy from pytest_pveha.handles.cluster.cluster_lease import lease_holder
+lazy from pytest_pveha.inventory import InventoryFile, load
+lazy from pytest_pveha.logbook.lease import Lease
+lazy from pytest_pveha.run.read_only import visited
+lazy from pytest_pveha.staging.healing.heal_all import may_live
 
 ASKED = 0
 NOBODY = 1
@@ -29,9 +31,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Ask the site's run to stop, on this machine or else through the nodes. Return the exit code."""
-    from pytest_pveha.inventory import load
-    from pytest_pveha.logbook.lease import Lease
-
     inventory = load(options.inventory)
     lease = Lease(inventory.key)
     if (holder := lease.holder()) is not None:
@@ -46,11 +45,6 @@ def run(options: argparse.Namespace) -> int:
 
 def _ask_elsewhere(inventory: InventoryFile, why: str) -> int:
     """Leave the request to stop on the nodes, for a run of another machine. Return the exit code."""
-    from pytest_pveha.faults.safety.runs_on_nodes import ask_to_stop
-    from pytest_pveha.handles.cluster.cluster_lease import lease_holder
-    from pytest_pveha.run.read_only import visited
-    from pytest_pveha.staging.healing.heal_all import may_live
-
     with visited(inventory) as site:
         holder = lease_holder(site.lease_on, site.clock, site.lease_folder)
         if holder is None:

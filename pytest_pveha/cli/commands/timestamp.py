@@ -8,6 +8,9 @@ from pytest_pveha.cli.commands.judge import folder_of
 from pytest_pveha.cli.output import complain, say
 from pytest_pveha.errors import BadSignature, UsageError
 from pytest_pveha.whole_files import read_whole, rewrite
+lazy from pytest_pveha.logbook.evidence import timestamp
+lazy from pytest_pveha.logbook.evidence.manifest import AUTHORITY, TIMESTAMP, document_in
+lazy from pytest_pveha.logbook.evidence.timestamp import MEDIA_TYPE, stored
 
 STAMPED = 0
 NOT_VALID = 1
@@ -35,9 +38,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Add a timestamp to the run; return the exit code."""
-    from pytest_pveha.logbook.evidence import timestamp
-    from pytest_pveha.logbook.evidence.manifest import AUTHORITY, TIMESTAMP, document_in
-
     # an acceptance record or an incident has no journal
     folder = options.run_folder if document_in(options.run_folder) else folder_of(options.run_folder)
     url = options.url or timestamp.expected_authority(folder)
@@ -72,8 +72,6 @@ def run(options: argparse.Namespace) -> int:
 
 def _valid(folder: Path) -> object | None:
     """Return the run's timestamp if it has a valid one."""
-    from pytest_pveha.logbook.evidence.timestamp import stored
-
     try:
         return stored(folder)
     except BadSignature:
@@ -82,8 +80,6 @@ def _valid(folder: Path) -> object | None:
 
 def _write_query(options: argparse.Namespace, url: str | None, query: bytes, *, needs_ca: bool) -> int:
     """Write the timestamp request to a file, print how to send it and add its reply, and return the exit code."""
-    from pytest_pveha.logbook.evidence.timestamp import MEDIA_TYPE
-
     try:
         rewrite(options.query, query)
     except OSError as error:

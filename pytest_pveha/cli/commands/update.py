@@ -7,15 +7,22 @@ import re
 import shlex
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import say
 from pytest_pveha.errors import HealFailed, SiteBusy, UsageError
 from pytest_pveha.terms.purposes import ACCEPTANCE, UPDATE
 from pytest_pveha.terms.updates import COMMAND, FENCES, FIRST, NONE, PLACEHOLDER, WAIT
-
-if TYPE_CHECKING:
-    from pytest_pveha.inventory import InventoryFile
+lazy from pytest_pveha.acceptance.earlier_records import record_folders
+lazy from pytest_pveha.cli.pytest_command import pytest_command
+lazy from pytest_pveha.inventory import InventoryFile, load
+lazy from pytest_pveha.logbook.lease import Lease
+lazy from pytest_pveha.logbook.open_runs import open_runs
+lazy from pytest_pveha.run.selection.rest import TYPED
+lazy from pytest_pveha.run.selection.suite_files import SUITES
+lazy from pytest_pveha.run.update.record import can_be_taken_over, last_update
+lazy from pytest_pveha.run.update.turns import TESTS
+lazy from pytest_pveha.run.user_command import UserCommand
+lazy from pytest_pveha.staging.healing.heal_all import heal_site
 
 _EXAMPLE = "pveha update prod.yml -- ansible-playbook -i hosts.ini upgrade.yml --limit {node}"
 
@@ -69,10 +76,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Become pytest, so that Ctrl-C and other signals reach the run itself."""
-    from pytest_pveha.inventory import load
-    from pytest_pveha.run.selection.rest import TYPED
-    from pytest_pveha.run.update.record import last_update
-
     inventory = load(options.inventory)
     if not _only_plans(options):
         _check_command(options.command)
@@ -97,8 +100,6 @@ def _asks_for_consent(options: argparse.Namespace) -> bool:
 
 def _renews_record(options: argparse.Namespace, inventory: InventoryFile) -> bool:
     """Return whether the update makes the acceptance's tests too. A consent for updates alone never grants that."""
-    from pytest_pveha.acceptance.earlier_records import record_folders
-
     consent = inventory.model.consent
     if consent is not None and consent.purpose == UPDATE and not _asks_for_consent(options):
         return False
@@ -107,8 +108,6 @@ def _renews_record(options: argparse.Namespace, inventory: InventoryFile) -> boo
 
 def _check_command(words: list[str]) -> None:
     """Raise UsageError unless the user's command is there, can be started, and names the node to update."""
-    from pytest_pveha.run.user_command import UserCommand
-
     if not words:
         raise UsageError(f"the command that updates a node is missing. Type it after --, as in: {_EXAMPLE}")
     UserCommand(words)  # raises if it can't be started
@@ -121,11 +120,6 @@ def _check_command(words: list[str]) -> None:
 
 def _hand_over(inventory: InventoryFile, continued: Path) -> None:
     """Heal what the stopped update has left, but not its emptied node, which the new run takes over."""
-    from pytest_pveha.logbook.lease import Lease
-    from pytest_pveha.logbook.open_runs import open_runs
-    from pytest_pveha.run.update.record import can_be_taken_over
-    from pytest_pveha.staging.healing.heal_all import heal_site
-
     if (holder := Lease(inventory.key).holder()) is not None:
         raise SiteBusy(f"process {holder} is using this cluster; wait until it has ended")
     if continued.resolve() not in open_runs(inventory.key, os.environ).list() or can_be_taken_over(continued):
@@ -156,10 +150,6 @@ def _places(options: argparse.Namespace, prefix: str) -> list[str]:
 
 def _pytest(options: argparse.Namespace, continued: Path | None, *, renews: bool) -> list[str]:
     """Return pytest's command line for the update, or for its plan. ``continued`` is the update to go on with."""
-    from pytest_pveha.cli.pytest_command import pytest_command
-    from pytest_pveha.run.selection.suite_files import SUITES
-    from pytest_pveha.run.update.turns import TESTS
-
     if renews:
         tests = [f"--pveha-preset={ACCEPTANCE}"]
     else:

@@ -3,15 +3,17 @@
 import argparse
 import re
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.commands.judge import judged, lacking_for
 from pytest_pveha.cli.output import complain, prose
 from pytest_pveha.errors import EvidenceError, UsageError
 from pytest_pveha.terms.sealed import JOURNAL, MANIFEST, RECORD
-
-if TYPE_CHECKING:
-    from pytest_pveha.logbook.evidence.verify import Recomputation
+lazy from pytest_pveha.acceptance.audit.recompute import recompute
+lazy from pytest_pveha.acceptance.audit.run_pages import check_pages
+lazy from pytest_pveha.extensions import load_usable
+lazy from pytest_pveha.judge.verdict import dump
+lazy from pytest_pveha.logbook.evidence.manifest import document_in
+lazy from pytest_pveha.logbook.evidence.verify import Recomputation, verify_run
 
 HOLDS = 0
 DOES_NOT_HOLD = 1
@@ -62,10 +64,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Check a sealed folder's files and signatures, and judge its run again. Print the result; return the exit code."""
-    from pytest_pveha.judge.verdict import dump
-    from pytest_pveha.logbook.evidence.manifest import document_in
-    from pytest_pveha.logbook.evidence.verify import verify_run
-
     folder = _folder_of(options.run_folder)
     for option, path in (
         ("--allowed-signers", options.allowed_signers),
@@ -129,14 +127,9 @@ def _folder_of(given: Path) -> Path:
 
 
 def _check_pages(run_folder: Path) -> Recomputation:
-    from pytest_pveha.acceptance.audit.run_pages import check_pages
-
     return check_pages(run_folder)
 
 
 def _recompute(record: Path) -> Recomputation:
-    from pytest_pveha.acceptance.audit.recompute import recompute
-    from pytest_pveha.extensions import load_usable
-
     load_usable(complain)  # runs may have used a site's own measures
     return recompute(record)

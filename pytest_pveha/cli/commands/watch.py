@@ -3,18 +3,28 @@
 import argparse
 import contextlib
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import complain, reading
 from pytest_pveha.errors import PvehaError, Unrecorded, UsageError
 from pytest_pveha.terms.pasting import shell_word
-
-if TYPE_CHECKING:
-    from pytest_pveha.inventory import InventoryFile
-    from pytest_pveha.judge.stored_verdict import Verdict
-    from pytest_pveha.run.result_files import ResultFiles
-    from pytest_pveha.run.run import Run
-    from pytest_pveha.run.user_command import UserCommand
+lazy from pytest_pveha import extensions
+lazy from pytest_pveha.acceptance.overview import list_site
+lazy from pytest_pveha.clock import LiveClock
+lazy from pytest_pveha.inventory import InventoryFile, load, parse_duration
+lazy from pytest_pveha.judge.stored_verdict import Verdict
+lazy from pytest_pveha.results.history import history
+lazy from pytest_pveha.results.report.stored_run import StoredRun
+lazy from pytest_pveha.results.report.terminal import summary_lines
+lazy from pytest_pveha.run.assignment import Plan
+lazy from pytest_pveha.run.notify import notify_verdict
+lazy from pytest_pveha.run.planning.codes import check_levels
+lazy from pytest_pveha.run.result_files import ResultFiles
+lazy from pytest_pveha.run.run import Run
+lazy from pytest_pveha.run.user_command import UserCommand
+lazy from pytest_pveha.run.watching import Watching
+lazy from pytest_pveha.scenario.watched_update import TITLE
+lazy from pytest_pveha.terms.updates import UPDATE, WATCH
+lazy from pytest_pveha.terms.words import short
 
 CANT_TELL = 6
 UNRECORDED = 8
@@ -49,13 +59,6 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Watch the site while the user's command runs, and seal the evidence. Return the command's failure or our code."""
-    from pytest_pveha import extensions
-    from pytest_pveha.inventory import load
-    from pytest_pveha.run.notify import notify_verdict
-    from pytest_pveha.run.planning.codes import check_levels
-    from pytest_pveha.run.user_command import UserCommand
-    from pytest_pveha.run.watching import Watching
-
     seconds = _seconds(options)
     if options.signing_key is not None and not options.signing_key.is_file():
         raise UsageError(f"--signing-key {options.signing_key}: no such file; nothing was started")
@@ -92,8 +95,6 @@ def run(options: argparse.Namespace) -> int:
 
 def _seconds(options: argparse.Namespace) -> float | None:
     """Return the duration of ``--for`` in seconds; None without that option."""
-    from pytest_pveha.inventory import parse_duration
-
     if options.time is None:
         return None
     if options.command:
@@ -108,13 +109,6 @@ def _open(
     options: argparse.Namespace, inventory: InventoryFile, command: UserCommand | None
 ) -> tuple[Run, ResultFiles]:
     """Open a run that only watches the site, and return it with the writer of its evidence."""
-    from pytest_pveha.results.history import history
-    from pytest_pveha.run.assignment import Plan
-    from pytest_pveha.run.result_files import ResultFiles
-    from pytest_pveha.run.run import Run
-    from pytest_pveha.scenario.watched_update import TITLE
-    from pytest_pveha.terms.updates import UPDATE, WATCH
-
     _say("looking at the cluster")
     reports = options.reports.absolute()
     model = inventory.model
@@ -131,11 +125,6 @@ def _open(
 
 def _seal(opened: Run, evidence: ResultFiles, verdict: Verdict) -> list[str]:
     """Write and seal the reports. Return the lines for the terminal."""
-    from pytest_pveha.acceptance.overview import list_site
-    from pytest_pveha.clock import LiveClock
-    from pytest_pveha.results.report.stored_run import StoredRun
-    from pytest_pveha.results.report.terminal import summary_lines
-
     environment = evidence.write(opened, verdict, LiveClock().now().iso())
     sealed = [*evidence.seal(opened), *list_site(evidence.root, opened.declared)]
     *lines, last = summary_lines(StoredRun.read(verdict.to_json(), environment))
@@ -157,8 +146,6 @@ class _Progress:
 
         A wait is shown only from its second report on, so that short waits stay silent.
         """
-        from pytest_pveha.terms.words import short
-
         line = short(": ".join(filter(None, (waiting_for, saw))), 200)
         if waiting_for in ("", self._waiting_for) and line != self._printed:
             _say(line)

@@ -45,6 +45,7 @@ from pytest_pveha.handles.cluster.resources import (
 from pytest_pveha.handles.cluster.tasks import BackupJob, RecentTask, RunningTask, parse_backup_job, parse_task, task_id
 from pytest_pveha.handles.guests import vm_counts
 from pytest_pveha.handles.guests.guest_devices import Hardware, hardware
+from pytest_pveha.handles.guests.vm_counts import Counts
 from pytest_pveha.handles.json_reply import JsonObject, an_object, of_type, once, some_rows
 from pytest_pveha.handles.network import services
 from pytest_pveha.handles.node import Node
@@ -603,7 +604,7 @@ class Cluster:
             raise ProtocolError(f"{status.where}: no blockstat, so the failed requests of {sid} are unknown")
         return vm_counts.failed_requests(status)
 
-    def vm_counts(self, node: str, deadline: Deadline | None = None) -> dict[str, vm_counts.Counts]:
+    def vm_counts(self, node: str, deadline: Deadline | None = None) -> dict[str, Counts]:
         """Return QEMU's activity counters for each VM on that node, by service id."""
         counts = {}
         for row in self._rows(api_path("nodes", node, "qemu"), deadline, full="1"):

@@ -6,7 +6,6 @@ Sources: corosync-quorumtool(8), corosync-qdevice-tool(8); wording recorded on P
 
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
@@ -15,9 +14,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import all_of, ending_by, quote
 from pytest_pveha.handles.shell_reading import Reading
 from pytest_pveha.handles.wire.ssh import CommandResult
-
-if TYPE_CHECKING:
-    from pytest_pveha.handles.cluster.cluster import Cluster, Totem
+lazy from pytest_pveha.handles.cluster.cluster import Cluster, Totem
 
 CONSENSUS = 1.2
 """Default consensus timeout in tokens, corosync.conf(5)."""

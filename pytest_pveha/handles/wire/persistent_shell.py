@@ -7,13 +7,11 @@ something gets its own session all the same: its channel proves that the connect
 import re
 import secrets
 import select
-from typing import TYPE_CHECKING
+
+lazy import paramiko
 
 from pytest_pveha.handles.wire.login_greeting import MARKED, own
 from pytest_pveha.handles.wire.streams import CHUNK, Stream
-
-if TYPE_CHECKING:
-    import paramiko
 
 _MARK = secrets.token_hex(8)
 """Marks the end of a command's output. No command can print it by chance."""

@@ -13,7 +13,9 @@ import tempfile
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, closing, nullcontext, suppress
-from typing import TYPE_CHECKING, Protocol, cast
+from typing import Protocol, cast
+
+lazy import paramiko
 
 from pytest_pveha.clock import READ, Clock, Deadline, seconds_left
 from pytest_pveha.errors import AuthRefused, SiteError, TimedOut, Unreachable, UsageError
@@ -23,9 +25,6 @@ from pytest_pveha.handles.wire.ssh import PRELUDE, CommandResult, Ssh, killed_af
 from pytest_pveha.handles.wire.streams import CHUNK
 from pytest_pveha.inventory.values import joined
 from pytest_pveha.passes import once_per_pass
-
-if TYPE_CHECKING:
-    import paramiko
 
 OPENING = 60.0
 """Seconds for a login and the start of its program."""

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
-import requests
+lazy import requests
 
 from pytest_pveha.errors import BadSignature, EvidenceError
 from pytest_pveha.logbook.evidence.manifest import (

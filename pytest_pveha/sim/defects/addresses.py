@@ -1,15 +1,11 @@
 """Planted defects of guests whose address changes, and for which a new DHCP lease is no excuse."""
 
 from functools import partial
-from typing import TYPE_CHECKING
+lazy from collections.abc import Callable
 
 from pytest_pveha.sim.defects.definition import Defect, defect
 from pytest_pveha.sim.defects.side_effects import POWER_LOSS
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.defects.site import Site
 
 _BYSTANDER = 106
 """A probed VM on the default site's last node."""

@@ -1,11 +1,7 @@
 """Planted defects of the monitoring; a site needs `alerts: {}` and `objectives.alert_within` for them."""
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.defects.definition import defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.defects.site import Site
 
 _TESTS = "tests/simulated/suites/test_alerts.py"
 _LINK = "CorosyncLinkDown"

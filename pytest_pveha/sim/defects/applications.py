@@ -1,13 +1,10 @@
 """Planted defects that an open port hides, and those of services that several guests provide."""
 
 from http import HTTPStatus
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import defect
 from pytest_pveha.sim.defects.side_effects import POWER_LOSS
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.defects.site import Site
 
 _APART = "suites/readiness/test_readiness.py::test_services_are_ready[services-apart]"
 _SECOND_MEMBER = 112

@@ -1,15 +1,13 @@
 """Planted defects of backups and restores; a site needs a `backup` block for them."""
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pytest_pveha.sim.defects.definition import Catch, defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Guest, Node
-    from pytest_pveha.sim.world.pbs import BackupSnapshot
-    from pytest_pveha.sim.world.storages import Storage
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Guest, Node
+lazy from pytest_pveha.sim.world.pbs import BackupSnapshot
+lazy from pytest_pveha.sim.world.storages import Storage
 
 
 def _newest_is(site: Site, **changes: Any) -> None:

@@ -3,16 +3,12 @@
 from collections import Counter
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import Catch, defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.ceph import Ceph
-    from pytest_pveha.sim.world.ceph.model import Group, Osd
-    from pytest_pveha.sim.world.model import Node
-
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.ceph import Ceph
+lazy from pytest_pveha.sim.world.ceph.model import Group, Osd
+lazy from pytest_pveha.sim.world.model import Node
 
 _REBUILT = "suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt[other-1]"
 

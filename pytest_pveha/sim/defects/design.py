@@ -1,12 +1,8 @@
 """Planted defects of a site's design, which the readiness checks find without a fault."""
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.defects.definition import defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Guest, Node
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Guest, Node
 
 _SITE = "suites/readiness/test_readiness.py::test_site_is_ready"
 _BONDS = "suites/readiness/test_bonds.py::test_bonds"

@@ -1,14 +1,11 @@
 """Planted defects that a task, a short cut or a second fault could hide."""
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.defects.definition import defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Guest, Node
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Guest, Node
 
 
 def _silence(site: Site, guest: Guest, seconds: float) -> None:

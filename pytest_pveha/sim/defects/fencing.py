@@ -1,14 +1,12 @@
 """Planted defects of BMCs, of power, and of the ways from the nodes to them."""
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pytest_pveha.sim.defects.definition import defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.spec import BmcSpec
-    from pytest_pveha.sim.world.model import Node
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.spec import BmcSpec
+lazy from pytest_pveha.sim.world.model import Node
 
 
 def _last_bmc_is(site: Site, **changes: Any) -> None:

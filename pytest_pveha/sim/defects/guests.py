@@ -2,14 +2,11 @@
 
 from functools import partial
 from http import HTTPStatus
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.defects.definition import Catch, defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Guest, GuestProcess, Node
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Guest, GuestProcess, Node
 
 
 @defect(

@@ -1,13 +1,10 @@
 """Planted defects of guests that were recovered, answer, and aren't what they were."""
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Node
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Node
 
 _TEST = "tests/proof/mutants/test_impostors.py"
 _POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"

@@ -1,14 +1,11 @@
 """Planted defects that neither a probe nor a process table shows: only QEMU, an agent, a canary or a journal does."""
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import defect
 from pytest_pveha.sim.defects.side_effects import POWER_LOSS
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Guest, GuestProcess, Node
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Guest, GuestProcess, Node
 
 _STRANGER = 107
 """The default site's VM without HA and without a probe."""

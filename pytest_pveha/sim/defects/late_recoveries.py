@@ -1,12 +1,10 @@
 """Planted defects by which guests recover later than their RTO: a test that only waits for them accepts that."""
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pytest_pveha.sim.defects.definition import defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Guest, GuestProcess, Node
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Guest, GuestProcess, Node
 
 FIVE_MINUTES = 300.0
 

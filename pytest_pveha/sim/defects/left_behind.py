@@ -1,14 +1,10 @@
 """Planted defects that a fault leaves behind on a site that has recovered: every test of HA itself passes."""
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.defects.definition import defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Guest, Node
-    from pytest_pveha.sim.world.replication import Job
-    from pytest_pveha.sim.world.storages import Storage
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Guest, Node
+lazy from pytest_pveha.sim.world.replication import Job
+lazy from pytest_pveha.sim.world.storages import Storage
 
 _TEST = "tests/proof/mutants/test_left_as_found.py"
 _POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"

@@ -1,11 +1,7 @@
 """Planted defects of guests' locks."""
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.defects.definition import defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.defects.site import Site
 
 
 @defect(

@@ -1,12 +1,8 @@
 """Planted defects that show at the next boot: nodes run well, and do not come back as they are."""
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.defects.definition import Catch, defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Node
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Node
 
 _NODES = "suites/readiness/test_readiness.py::test_nodes_are_as_they_are_meant"
 _READY = "suites/readiness/test_readiness.py::test_site_is_ready"

@@ -1,11 +1,7 @@
 """Planted defects of one node or guest that no test of another one shows."""
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.defects.definition import defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.defects.site import Site
 
 
 @defect(

@@ -1,12 +1,8 @@
 """Planted defects of guests that are servers for the very cluster that runs them."""
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.defects.definition import defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Guest
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Guest
 
 _READY = "suites/readiness/test_readiness.py::test_site_is_ready[services-outside]"
 

@@ -1,13 +1,10 @@
 """Planted defects of membership: corosync's links and tokens, the quorum device, bonds, and nodes that are cut off."""
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import Catch, defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Guest, Node
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Guest, Node
 
 _READY = "suites/readiness/test_readiness.py::test_site_is_ready"
 

@@ -1,15 +1,13 @@
 """Planted defects of the HA manager: whom it fences, when it recovers, and where guests start again."""
 
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.defects.definition import Catch, defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.manager import Manager
-    from pytest_pveha.sim.world.model import Guest, Node
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.manager import Manager
+lazy from pytest_pveha.sim.world.model import Guest, Node
 
 
 @defect(

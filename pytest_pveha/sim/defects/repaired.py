@@ -1,13 +1,10 @@
 """Planted defects that the run puts right by itself. The test is accepted, and must say what was repaired."""
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Guest, Node
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Guest, Node
 
 _TEST = "tests/proof/mutants/test_left_as_found.py"
 

@@ -1,14 +1,12 @@
 """Planted defects between two rooms: their links, their switches, and the third place that decides between them."""
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pytest_pveha.sim.defects.definition import Catch, defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.spec import PathSpec
-    from pytest_pveha.sim.world.model import Node
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.spec import PathSpec
+lazy from pytest_pveha.sim.world.model import Node
 
 
 def _packets_meet(site: Site, source: str = "", **hardships: Any) -> None:

@@ -1,13 +1,9 @@
 """Planted defects of a SAN with several paths."""
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.defects.definition import defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Node
-    from pytest_pveha.sim.world.sans import SanPath
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Node
+lazy from pytest_pveha.sim.world.sans import SanPath
 
 _SUITE = "suites/storage/test_shared_storage.py"
 _READY = f"{_SUITE}::test_paths_are_redundant"

@@ -2,14 +2,11 @@
 
 from functools import partial
 from http import HTTPStatus
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.defects.definition import defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Guest, Node
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Guest, Node
 
 POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
 

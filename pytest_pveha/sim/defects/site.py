@@ -2,13 +2,11 @@
 
 from collections.abc import Callable, Collection
 from ipaddress import IPv4Address
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pytest_pveha.clock import SECOND
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.model import Guest, Node
-    from pytest_pveha.sim.world.world import World
+lazy from pytest_pveha.sim.world.model import Guest, Node
+lazy from pytest_pveha.sim.world.world import World
 
 
 class Site:

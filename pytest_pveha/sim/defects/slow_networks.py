@@ -1,12 +1,8 @@
 """Networks that can't take a delay or a load, and nodes on which neither can be made."""
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.defects.definition import Catch, defect
 from pytest_pveha.sim.defects.site import Site
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.model import Node
+lazy from pytest_pveha.sim.world.model import Node
 
 _NODE = "suites/quorum/test_slow_network.py::test_slow_links_of_one_node[pve1]"
 _MIGRATION = "suites/quorum/test_saturation.py::test_saturated_migration_network"

@@ -1,14 +1,11 @@
 """Planted defects of a standby; a site needs the block `standby` for them."""
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import defect
 from pytest_pveha.sim.spec import GIB
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.pbs import BackupSnapshot
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.pbs import BackupSnapshot
 
 _DRILL = "suites/backup/test_standby.py::test_tier_taken_over[all]"
 

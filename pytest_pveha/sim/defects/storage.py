@@ -1,14 +1,12 @@
 """Planted defects of storages and of replication."""
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pytest_pveha.sim.defects.definition import Catch, defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Guest, Node
-    from pytest_pveha.sim.world.replication import Job
-    from pytest_pveha.sim.world.storages import Storage
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Guest, Node
+lazy from pytest_pveha.sim.world.replication import Job
+lazy from pytest_pveha.sim.world.storages import Storage
 
 _ISO = "iso/debian-13.1.0-amd64-netinst.iso"
 _IN_DRIVE = "media=cdrom,size=783M"

@@ -1,13 +1,8 @@
 """Planted defects of guests whose settings name something that their node alone has."""
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.defects.definition import defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Guest, Node
-
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Guest, Node
 
 _READY = "suites/readiness/test_readiness.py::test_site_is_ready"
 

@@ -1,13 +1,10 @@
 """Planted defects of guests that start again after a crash and answer, but can't write."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.defects.definition import defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Guest, GuestProcess
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Guest, GuestProcess
 
 _TEST = "suites/nodes/test_hang.py::test_hang_of_one_node[other-1]"
 

@@ -1,12 +1,8 @@
 """Planted defects that an update brings out. ``pveha watch`` must report each."""
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.defects.definition import defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Guest, Node
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Guest, Node
 
 _WATCH = "tests/simulated/cli/commands/test_watch.py"
 

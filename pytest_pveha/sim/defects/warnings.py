@@ -1,13 +1,10 @@
 """Planted defects that the logs announce, and nothing else yet: all answers, and the next fault is one too many."""
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.defects.definition import defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.defects.site import Site
 
 _POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
 _ERROR = 3

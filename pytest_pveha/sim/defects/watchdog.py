@@ -1,12 +1,8 @@
 """Planted defects of watchdogs and kernels."""
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.defects.definition import Catch, defect
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.model import Node
+lazy from pytest_pveha.sim.defects.site import Site
+lazy from pytest_pveha.sim.world.model import Node
 
 
 @defect(

@@ -1,13 +1,10 @@
 """Bonds of network cards, and which networks they still carry when a card has no link."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.spec import BondSpec
 from pytest_pveha.sim.world.model import Node
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.core import Core
 
 
 class Bonds:

@@ -3,14 +3,12 @@
 Sources: ip-link(8); pve-common 9.2.1, Network.pm, tap_plug.
 """
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pytest_pveha.sim.world.configs import NETWORK, config_of
 from pytest_pveha.sim.world.model import Guest, Node
 from pytest_pveha.sim.world.traffic import Bridge, Neighbour
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.cluster import Cluster
+lazy from pytest_pveha.sim.world.cluster import Cluster
 
 
 def added(world: Cluster, node: Node) -> dict[str, Bridge]:

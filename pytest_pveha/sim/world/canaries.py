@@ -9,16 +9,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 from operator import itemgetter
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from uuid import NAMESPACE_OID, uuid5
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world import frames, guest_programs
 from pytest_pveha.sim.world.model import Guest, GuestProcess
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
-    from pytest_pveha.sim.world.storages import Stall, Storages
+lazy from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.storages import Stall, Storages
 
 MARK: Final = "# pveha-ledger 1"
 """The program's first line."""

@@ -1,12 +1,8 @@
 """A service whose members pass one address among them, as with VRRP or a leader's election."""
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.spec import ServiceSpec
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.world import World
+lazy from pytest_pveha.sim.world.world import World
 
 TAKEOVER = 3.0
 """Seconds until a member takes over from a silent one: three missed advertisements, as in VRRP (RFC 5798)."""

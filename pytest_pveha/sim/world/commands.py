@@ -1,12 +1,8 @@
 """Commands for the CRM: one a line in a file, read once a round. Source: pve-ha-manager 5.2 (Manager.pm)."""
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.world import disarm, versions
 from pytest_pveha.sim.world.rules import failback
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.manager import Manager
+lazy from pytest_pveha.sim.world.manager import Manager
 
 
 def take(manager: Manager) -> None:

@@ -9,13 +9,10 @@ import uuid
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 from functools import cache
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.world import identities
 from pytest_pveha.sim.world.model import Guest, Refused
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.core import Core
 
 CREATE = "create"
 """The lock of a guest that is being made."""

@@ -8,17 +8,14 @@ written to the cluster file system until the new ring stands. Sources: corosync.
 
 from collections.abc import Iterable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world.model import Node
 from pytest_pveha.sim.world.qdevice import Qdevice
 from pytest_pveha.sim.world.torn_mesh import AGREES, passes_token, torn_pairs
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
-    from pytest_pveha.sim.world.network import Network
+lazy from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.network import Network
 
 TOKEN = 3.0
 """The timeout of thirty-two nodes with the coefficient of older clusters: 3 s + 30 × 650 ms."""

@@ -1,15 +1,12 @@
 """Guests that boot on one node at the same time slow each other, for as long as their boots overlap."""
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world.guest_services import has_network
 from pytest_pveha.sim.world.model import Guest, GuestProcess
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.core import Core
 
 
 @dataclass(slots=True)

@@ -1,14 +1,11 @@
 """What the two HA daemons have in common: their rounds, their state, and how they end."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world.model import Node
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.core import Core
 
 Then = Callable[[], None]
 Say = Callable[[str], None]

@@ -5,15 +5,13 @@ isolated. Sources: pve-ha-manager 5.2 (LRM.pm, CRM.pm, watchdog-mux.c), corosync
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from pytest_pveha.sim.world.ceph.model import kind_of
 from pytest_pveha.sim.world.daemon import Daemon, Then
 from pytest_pveha.sim.world.qdevice import QDEVICE
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.cluster import Cluster
-    from pytest_pveha.sim.world.model import Node
+lazy from pytest_pveha.sim.world.cluster import Cluster
+lazy from pytest_pveha.sim.world.model import Node
 
 Condition = Callable[[], bool]
 _RESTARTED = {"pve-cluster": 1.0}

@@ -3,12 +3,8 @@
 Source: pve-ha-manager 5.2 (Manager.pm); measured on a PVE 9.1.9 control plane: disarmed after 15 s, armed after 28 s.
 """
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.world.service import KEPT_WHEN_DISARMED, MOVING
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.manager import Manager
+lazy from pytest_pveha.sim.world.manager import Manager
 
 _FROZEN = ("started", "stopped", "request_stop", "request_start", "request_start_balance")
 

@@ -4,12 +4,8 @@ That mode counts each connection that ends without a login (fail2ban 1.0.2, filt
 A ban outlasts a reboot.
 """
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.clock import SECOND
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.core import Core
 
 _MAX_RETRY = 2
 _FIND_TIME = 3600 * SECOND

@@ -8,14 +8,11 @@ plane (``mkdir`` from two nodes at once, writes without quorum).
 
 import posixpath
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world.model import FileEntry
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
-    from pytest_pveha.sim.world.model import Node
+lazy from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.model import Node
 
 _COMMIT = 5 * SECOND
 """Time until names, folders and links are on the disk without a sync."""

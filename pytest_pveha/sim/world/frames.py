@@ -2,15 +2,13 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world.configs import NETWORK, config_of
 from pytest_pveha.sim.world.model import Guest, GuestProcess, Node
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.bonds import Bonds
-    from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.bonds import Bonds
+lazy from pytest_pveha.sim.world.core import Core
 
 MARK: Final = "# pveha-frames 1"
 """The program's first line."""

@@ -3,14 +3,10 @@
 Source: pve-ha-manager 5.2 (Manager.pm): in a master's third round, then in every sixth until it works.
 """
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.world import versions
 from pytest_pveha.sim.world.rules import groups_as_rules
 from pytest_pveha.sim.world.service import active_count
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.manager import Manager
+lazy from pytest_pveha.sim.world.manager import Manager
 
 _FIRST = 3
 _AGAIN = 6

@@ -6,13 +6,11 @@ follow Microsoft's manuals.
 
 from collections.abc import Sequence
 from ipaddress import IPv4Address
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from pytest_pveha.sim.world.guest_services import SESSION, Unit, first_dynamic_port, sockets, units
 from pytest_pveha.sim.world.model import Guest
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.core import Core
 
 _FIRST_INODE: Final = 20000
 _LAST_DYNAMIC_PORT: Final = 60999

@@ -5,15 +5,13 @@ Each try is an event of the timeline, so the result doesn't depend on when someb
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from pytest_pveha.sim.spec import GuestServiceSpec
 from pytest_pveha.sim.world import bridges, guest_services
 from pytest_pveha.sim.world.model import Guest, GuestProcess, Node, ServiceStarts
 from pytest_pveha.sim.world.traffic import Asked, Neighbour
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.cluster import Cluster
+lazy from pytest_pveha.sim.world.cluster import Cluster
 
 GATEWAY: Final = "10.97.255.254"
 """The router of the guests' network. It is no guest."""

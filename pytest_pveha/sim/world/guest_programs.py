@@ -2,13 +2,11 @@
 
 import hashlib
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from pytest_pveha.sim.world import guest_listings, guest_services
 from pytest_pveha.sim.world.model import Guest
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.core import Core
 
 CLIENTS: Final = frozenset({"curl", "pg_isready", "sqlcmd"})
 """Programs that succeed, whatever their arguments, while the guest's application works."""

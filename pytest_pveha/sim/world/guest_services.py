@@ -5,15 +5,13 @@ Each system opens one port early and one at the end of its boot. ``GuestSpec.ser
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.spec import GuestServiceSpec
 from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.sim.world.model import Guest, GuestProcess
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.core import Core
 
 EARLY: Final = 0.6
 """The part of the boot time after which the network, the first port and the agent are up."""

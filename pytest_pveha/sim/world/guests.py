@@ -7,7 +7,6 @@ PVE 9.1.9 control plane). Larger memory adds the time that the migration network
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world import bridges, identities, migratable
@@ -17,12 +16,10 @@ from pytest_pveha.sim.world.guest_needs import GuestNeeds
 from pytest_pveha.sim.world.guest_services import EARLY
 from pytest_pveha.sim.world.model import SYSTEM_BYTES, Guest, GuestProcess, Node, PveTask, Report, ServiceStarts
 from pytest_pveha.sim.world.replication import NO_ZVOL, ZVOL_WAIT
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.canaries import Canaries
-    from pytest_pveha.sim.world.cluster import Cluster
-    from pytest_pveha.sim.world.replication import Replication
-    from pytest_pveha.sim.world.storages import Storages
+lazy from pytest_pveha.sim.world.canaries import Canaries
+lazy from pytest_pveha.sim.world.cluster import Cluster
+lazy from pytest_pveha.sim.world.replication import Replication
+lazy from pytest_pveha.sim.world.storages import Storages
 
 Ended = Callable[[bool], None]
 By = tuple[str, int]

@@ -1,14 +1,11 @@
 """What Proxmox VE 9.3 does with guests' identities and numbers (pve-guest-common: GuestIdentity.pm, GuestID.pm)."""
 
 from base64 import b32encode
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.world import versions
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.cluster import Cluster
-    from pytest_pveha.sim.world.core import Core
-    from pytest_pveha.sim.world.model import Guest, Node
+lazy from pytest_pveha.sim.world.cluster import Cluster
+lazy from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.model import Guest, Node
 
 
 def _kept_by(world: Core, node: Node) -> bool:

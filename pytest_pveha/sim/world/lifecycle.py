@@ -5,14 +5,11 @@ Source: pve-ha-manager 5.2 (Manager.pm); its test scenarios, replayed in tests/s
 """
 
 from collections.abc import Callable, Container
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.world.model import Facts
 from pytest_pveha.sim.world.placement import BEST, NEXT, STAY
 from pytest_pveha.sim.world.service import MAX_RELOCATE, MOVING
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.manager import Manager
+lazy from pytest_pveha.sim.world.manager import Manager
 
 
 class Lifecycle:

@@ -7,13 +7,10 @@ Sources: Proxmox bug 4997; pve-storage 8.3.8 and 9.1.7, LVMPlugin.pm, lvcreate.
 """
 
 from collections import defaultdict
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.spec import StorageSpec
 from pytest_pveha.sim.world.model import Node
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.core import Core
 
 
 class LvmDevices:

@@ -3,17 +3,13 @@
 Sources: pve-ha-manager 5.2 (Manager.pm); measured on a PVE 9.1.9 control plane.
 """
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.world import versions
 from pytest_pveha.sim.world.model import Facts, Node
 from pytest_pveha.sim.world.node_watch import NodeWatch
 from pytest_pveha.sim.world.placement import BEST, STAY, Load, Size, choose
 from pytest_pveha.sim.world.rules import Compiled, compiled, failback, groups_as_rules
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.daemon import Say
-    from pytest_pveha.sim.world.hosting import Hosting
+lazy from pytest_pveha.sim.world.daemon import Say
+lazy from pytest_pveha.sim.world.hosting import Hosting
 
 NODE_CPUS = 8
 

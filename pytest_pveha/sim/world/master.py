@@ -3,18 +3,14 @@
 Sources: pve-ha-manager 5.2 (Manager.pm); measured on a PVE 9.1.9 control plane.
 """
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.world import commands, disarm
 from pytest_pveha.sim.world.balancer import Balancer
 from pytest_pveha.sim.world.group_migration import GroupMigration
 from pytest_pveha.sim.world.lifecycle import Lifecycle
 from pytest_pveha.sim.world.manager import Manager
 from pytest_pveha.sim.world.model import Node
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.daemon import Say
-    from pytest_pveha.sim.world.hosting import Hosting
+lazy from pytest_pveha.sim.world.daemon import Say
+lazy from pytest_pveha.sim.world.hosting import Hosting
 
 
 class Master(Manager):

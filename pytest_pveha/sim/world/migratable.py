@@ -5,15 +5,13 @@ Sources: qemu-server 8.4.10 and 9.2.6 (QemuMigrate.pm; check_local_resources), p
 
 import re
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from pytest_pveha.sim.world.configs import DISK, config_of
 from pytest_pveha.sim.world.model import Guest, Node
 from pytest_pveha.sim.world.versions import parsed
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
-    from pytest_pveha.sim.world.storages import Storages
+lazy from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.storages import Storages
 
 _FLAGS = "fpu vme de pse tsc msr pae mce cx8 apic sep mtrr pge mca cmov pni aes avx avx2"
 _MACHINES = ("10.1", "10.0+pve1", "10.0", "9.2+pve1", "9.2", "8.1", "7.2", "6.2")

@@ -5,16 +5,13 @@ none. Sources: nft(8), iptables(8); ports: corosync.conf(5), mcastport plus link
 """
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world.traffic import Traffic
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.bonds import Bonds
-    from pytest_pveha.sim.world.core import Core
-    from pytest_pveha.sim.world.model import Node
-    from pytest_pveha.sim.world.switches import Switches
+lazy from pytest_pveha.sim.world.bonds import Bonds
+lazy from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.model import Node
+lazy from pytest_pveha.sim.world.switches import Switches
 
 COROSYNC_PORT = 5405
 API_PORT = 8006

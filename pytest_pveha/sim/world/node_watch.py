@@ -6,15 +6,12 @@ PVE 9.1.9 control plane.
 """
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world.model import Facts, Node
 from pytest_pveha.sim.world.pmxcfs import agent_lock
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.daemon import Say
-    from pytest_pveha.sim.world.hosting import Hosting
+lazy from pytest_pveha.sim.world.daemon import Say
+lazy from pytest_pveha.sim.world.hosting import Hosting
 
 FENCE_DELAY = 60
 

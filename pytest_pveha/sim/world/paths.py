@@ -8,13 +8,10 @@ are late by three quarters of the timeout, retransmit lists, links that go down 
 import math
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.spec import PathSpec
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.cluster import Cluster
-    from pytest_pveha.sim.world.model import Node
+lazy from pytest_pveha.sim.world.cluster import Cluster
+lazy from pytest_pveha.sim.world.model import Node
 
 WITHIN_A_ROOM = PathSpec("", "", delay_ms=0.08, jitter_ms=0.01)
 """The path over a single switch."""

@@ -6,14 +6,11 @@ Names of fields and of files in a snapshot: the public API viewer of Proxmox Bac
 import re
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.spec import GIB, GuestSpec
 from pytest_pveha.sim.world.configs import DISK, config_of, new_uuid, with_new_mac
 from pytest_pveha.sim.world.model import Guest
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.core import Core
 
 OWNER = "pve@pbs!cluster"
 """The token of the cluster's storage on the server, and so the owner of its backups."""

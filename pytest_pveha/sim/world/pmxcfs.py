@@ -6,13 +6,10 @@ Sources: pve-cluster's pmxcfs, pve-ha-manager's Env/PVE2.pm; measured on PVE 9.1
 """
 
 from copy import deepcopy
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world.model import Lock, Node, Store
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.core import Core
 
 LOCK_LIFETIME = 120
 MANAGER_LOCK = "ha_manager_lock"

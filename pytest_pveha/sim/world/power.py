@@ -8,7 +8,6 @@ control plane).
 
 import uuid
 from functools import partial
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.spec import BmcSpec
@@ -16,9 +15,7 @@ from pytest_pveha.sim.world.crm import Crm
 from pytest_pveha.sim.world.lrm import Lrm
 from pytest_pveha.sim.world.model import Node
 from pytest_pveha.sim.world.qdevice import QDEVICE
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.hosting import Hosting
+lazy from pytest_pveha.sim.world.hosting import Hosting
 
 UNITS = (
     "systemd-journald",

@@ -15,15 +15,12 @@ and in qdevices/ corosync-qdevice.c, qdevice-votequorum.c, qnetd-algo-lms.c, qne
 
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world.model import Node
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
-    from pytest_pveha.sim.world.network import Network
+lazy from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.network import Network
 
 QDEVICE = "corosync-qdevice"
 """The nodes' unit that asks qnetd."""

@@ -2,11 +2,9 @@
 
 import re
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.model import Node
-    from pytest_pveha.sim.world.world import World
+lazy from pytest_pveha.sim.world.model import Node
+lazy from pytest_pveha.sim.world.world import World
 
 Types = Callable[[tuple[str, ...], Mapping[str, str]], None]
 """Types the words as a command line, in that environment."""

@@ -1,13 +1,10 @@
 """Replace a guest with a clone under the same number, as Cluster API and CI runners do."""
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.world.configs import config_of, new_uuid, with_new_mac
 from pytest_pveha.sim.world.model import Guest
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.defects import Site
+lazy from pytest_pveha.sim.defects import Site
 
 
 def replace_guest(site: Site, guest: Guest, name: str, user: str) -> None:

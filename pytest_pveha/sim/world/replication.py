@@ -10,14 +10,11 @@ switch_replication_job_target; Replication.pm), pve-manager 9.2 (API2/Replicatio
 
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim import calendar_event
 from pytest_pveha.sim.world.model import Facts, Guest, Node
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.cluster import Cluster
+lazy from pytest_pveha.sim.world.cluster import Cluster
 
 _MINUTE = 60.0
 _REFUSED = 3.0

@@ -3,14 +3,10 @@
 Wording: qemu-server and pve-container as of PVE 9.1; recorded task logs.
 """
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.world import identities
 from pytest_pveha.sim.world.guests import By
 from pytest_pveha.sim.world.model import Guest, Node, PveTask, Refused
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.hosting import Hosting
+lazy from pytest_pveha.sim.world.hosting import Hosting
 
 SHUTDOWN_TIMEOUT = 60.0
 

@@ -11,7 +11,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.spec import GuestSpec
@@ -20,9 +19,7 @@ from pytest_pveha.sim.world.configs import CREATE, DISK, NETWORK, STUB, config_o
 from pytest_pveha.sim.world.guests import By
 from pytest_pveha.sim.world.model import Guest, Node, PveTask, Refused
 from pytest_pveha.sim.world.pbs import OWNER, BackupSnapshot, Pbs
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.hosting import Hosting
+lazy from pytest_pveha.sim.world.hosting import Hosting
 
 MIB = 1 << 20
 STEPS = 20

@@ -7,13 +7,10 @@ All paths are in one group. A request on a silent path hangs until iscsid's ping
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.spec import StorageSpec
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.cluster import Cluster
-    from pytest_pveha.sim.world.model import Node
+lazy from pytest_pveha.sim.world.cluster import Cluster
+lazy from pytest_pveha.sim.world.model import Node
 
 PORT = 3260
 POLLING = 5

@@ -1,14 +1,11 @@
 """The settings of a site that a run or a colleague may change, each under a name of its own."""
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.world.model import Store
 from pytest_pveha.sim.world.rules import failback
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.ceph import Ceph
-    from pytest_pveha.sim.world.cluster import Cluster
+lazy from pytest_pveha.sim.world.ceph import Ceph
+lazy from pytest_pveha.sim.world.cluster import Cluster
 
 
 def settings_of(world: Cluster, ceph: Ceph | None) -> dict[str, object]:

@@ -6,13 +6,10 @@ corosync 3 s later, the machine off 2 s after that.
 """
 
 from functools import partial
-from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.world.model import Guest, Node, Shutdown
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.hosting import Hosting
-    from pytest_pveha.sim.world.power import Power
+lazy from pytest_pveha.sim.world.hosting import Hosting
+lazy from pytest_pveha.sim.world.power import Power
 
 _PATIENCE = {"vm": 180.0, "ct": 60.0}
 """Seconds that guests without HA may take (pve-guests)."""

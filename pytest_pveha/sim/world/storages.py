@@ -13,17 +13,14 @@ import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.spec import SERVED, StorageSpec
 from pytest_pveha.sim.world.lvm_devices import LvmDevices
 from pytest_pveha.sim.world.model import Guest, Node
 from pytest_pveha.sim.world.sans import San
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.cluster import Cluster
-    from pytest_pveha.sim.world.replication import Replication
+lazy from pytest_pveha.sim.world.cluster import Cluster
+lazy from pytest_pveha.sim.world.replication import Replication
 
 Stall = tuple[int, int | None]
 """When writes began to hang and when that ended (ns); None while they still hang."""

@@ -3,10 +3,7 @@
 A network uses one switch, or several as a bond; then one running switch is enough.
 """
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.core import Core
 
 
 class Switches:

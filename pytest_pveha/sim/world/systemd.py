@@ -8,17 +8,15 @@ control plane). Wording: systemd 257.
 
 from collections.abc import Generator, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world.daemons import Condition, Daemons, done
 from pytest_pveha.sim.world.files import FileTrouble
 from pytest_pveha.sim.world.unitfiles import FOLDER, BadUnit, UnitFile, parse
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.cluster import Cluster
-    from pytest_pveha.sim.world.model import Node
+lazy from pytest_pveha.sim.world.cluster import Cluster
+lazy from pytest_pveha.sim.world.model import Node
 
 RUNTIME = "/run/systemd/system"
 _TOO_OFTEN = (

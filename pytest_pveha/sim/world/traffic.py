@@ -9,9 +9,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 from pytest_pveha.clock import SECOND
+lazy from pytest_pveha.sim.world.core import Core
 
 if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
     from pytest_pveha.sim.world.model import Node
 
 SAMPLES = 2048

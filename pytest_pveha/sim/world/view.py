@@ -2,13 +2,11 @@
 
 import marshal
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world.model import Facts, Guest, Node, PveTask, Report
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.cluster import Cluster
+lazy from pytest_pveha.sim.world.cluster import Cluster
 
 _GONE = 3600
 """Seconds for which HA lists a node that was removed (pve-ha-manager 5.2, NodeStatus.pm)."""

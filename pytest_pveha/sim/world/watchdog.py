@@ -4,15 +4,11 @@ If a client dies without closing, or the multiplexer itself dies or halts, only 
 pve-ha-manager's watchdog-mux.c; measured on a PVE 9.1.9 control plane: 68 s from the cut of the network.
 """
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world import versions
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.core import Core
-    from pytest_pveha.sim.world.model import Node
+lazy from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.model import Node
 
 WARNING = 50
 EXPIRY = 60

@@ -8,16 +8,14 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from copy import deepcopy
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world.model import Facts, Guest, Node, PveTask
 from pytest_pveha.sim.world.settings import settings_of, silent_sources
 from pytest_pveha.sim.world.storages import Storage
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.ceph import Ceph
-    from pytest_pveha.sim.world.cluster import Cluster
+lazy from pytest_pveha.sim.world.ceph import Ceph
+lazy from pytest_pveha.sim.world.cluster import Cluster
 
 Truth = Callable[[str, dict[str, Any]], None]
 """Writes a line to the log of what truly happened."""

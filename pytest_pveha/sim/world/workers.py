@@ -8,15 +8,12 @@ Source: pve-ha-manager 5.2 (LRM.pm, Resources/*.pm).
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world import identities, versions
 from pytest_pveha.sim.world.model import Facts, Node
 from pytest_pveha.sim.world.service import MAX_RESTART, MOVING
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.hosting import Hosting
+lazy from pytest_pveha.sim.world.hosting import Hosting
 
 MAX_WORKERS = 4
 STOP_TIMEOUT = 60.0

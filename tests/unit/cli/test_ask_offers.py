@@ -63,7 +63,7 @@ def test_the_plan_is_printed_once_after_the_questions(monkeypatch, capsys, is_wr
 
     monkeypatch.setattr(plan, "_plan_and_propose", planned)
     monkeypatch.setattr(plan, "_is_at_a_terminal", lambda: True)
-    monkeypatch.setattr("pytest_pveha.cli.grant_consent.offer", lambda *_: is_written)
+    monkeypatch.setattr("pytest_pveha.cli.commands.plan.offer", lambda *_: is_written)
     monkeypatch.setattr("sys.stdin", io.StringIO("y\n"))
     assert plan.run(parsed(["plan", "site.yml", "--consent"])) == (0 if is_written else 1)
     said = capsys.readouterr().out
@@ -78,7 +78,7 @@ def test_the_repairs_come_before_the_questions_and_again_only_if_they_change(mon
 
     monkeypatch.setattr(plan, "_plan_and_propose", planned)
     monkeypatch.setattr(plan, "_is_at_a_terminal", lambda: True)
-    monkeypatch.setattr("pytest_pveha.cli.grant_consent.offer", lambda *_: True)
+    monkeypatch.setattr("pytest_pveha.cli.commands.plan.offer", lambda *_: True)
     monkeypatch.setattr("sys.stdin", io.StringIO("y\n"))
     plan.run(parsed(["plan", "site.yml", "--consent"]))
     before, _, after = capsys.readouterr().out.partition(RESTART.question)

@@ -1,7 +1,5 @@
 """The Ceph of one world: makes its parts and connects them."""
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.ceph_spec import RELEASES, CephSpec, PoolSpec
 from pytest_pveha.sim.world.ceph.cluster_map import CephMap
 from pytest_pveha.sim.world.ceph.crush import CrushRule
@@ -18,9 +16,7 @@ from pytest_pveha.sim.world.ceph.stretch import Stretch
 from pytest_pveha.sim.world.ceph.units import CephDaemonUnits
 from pytest_pveha.sim.world.ceph.wires import OSD_PORT, OUTSIDE_MON, PUBLIC, Wires
 from pytest_pveha.sim.world.model import Node
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.hosting import Hosting
+lazy from pytest_pveha.sim.world.hosting import Hosting
 
 _OBJECT = 4 << 20
 _MGR_POOL = {"pacific": "device_health_metrics"}

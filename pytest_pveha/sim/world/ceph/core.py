@@ -2,7 +2,6 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 from uuid import NAMESPACE_OID, uuid5
 
 from pytest_pveha.sim.ceph_spec import CephSpec
@@ -10,9 +9,7 @@ from pytest_pveha.sim.world.ceph.crush import Crush, CrushRule, OsdLocation
 from pytest_pveha.sim.world.ceph.model import Group, Osd, Pool
 from pytest_pveha.sim.world.model import Node
 from pytest_pveha.sim.world.storages import Storage
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.hosting import Hosting
+lazy from pytest_pveha.sim.world.hosting import Hosting
 
 
 class CephCore(ABC):

@@ -7,15 +7,12 @@ stands. Measured on Pacific: states of placement groups lag by seconds. Source: 
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.timeline import ScheduledEvent
-    from pytest_pveha.sim.world.ceph.cluster_map import CephMap
-    from pytest_pveha.sim.world.ceph.progress import ProgressEvents
-    from pytest_pveha.sim.world.ceph.recovery import Recovery
+lazy from pytest_pveha.sim.timeline import ScheduledEvent
+lazy from pytest_pveha.sim.world.ceph.cluster_map import CephMap
+lazy from pytest_pveha.sim.world.ceph.progress import ProgressEvents
+lazy from pytest_pveha.sim.world.ceph.recovery import Recovery
 
 _PERIOD = 5 * SECOND
 

@@ -6,14 +6,12 @@ on peering, placement group states and pg_temp; the order of a state's words is 
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world.ceph.model import Group
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.ceph.core import CephCore
-    from pytest_pveha.sim.world.ceph.io import Io
+lazy from pytest_pveha.sim.world.ceph.core import CephCore
+lazy from pytest_pveha.sim.world.ceph.io import Io
 
 _LOG = 3000
 """Objects written while an OSD was away, up to which the log alone can repair its copy (osd_min_pg_log_entries)."""

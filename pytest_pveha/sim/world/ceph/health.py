@@ -8,14 +8,11 @@ once. So they may report one inactive group while all are (measured on Pacific).
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.ceph_spec import COMPLAINTS
 from pytest_pveha.sim.world.ceph.digest import PgRow
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.ceph.cluster import Ceph
+lazy from pytest_pveha.sim.world.ceph.cluster import Ceph
 
 OK = "HEALTH_OK"
 WARN = "HEALTH_WARN"

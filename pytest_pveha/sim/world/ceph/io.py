@@ -6,13 +6,9 @@ group is enough to stall it. A guest whose node is cut off from the public netwo
 Ceph 18.2.7, tests/real_runs/ceph).
 """
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world.ceph.model import Group, Pool
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.ceph.core import CephCore
+lazy from pytest_pveha.sim.world.ceph.core import CephCore
 
 _COMPLAINT = 30.0
 """osd_op_complaint_time."""

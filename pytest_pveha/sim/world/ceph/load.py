@@ -5,14 +5,12 @@ typical for disks, not measured.
 """
 
 from collections import Counter
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world.model import Node
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.ceph.core import CephCore
-    from pytest_pveha.sim.world.ceph.io import Io
+lazy from pytest_pveha.sim.world.ceph.core import CephCore
+lazy from pytest_pveha.sim.world.ceph.io import Io
 
 _WINDOW = 5
 _USUAL = ((0.70, 0.009), (0.20, 0.012), (0.08, 0.016), (0.02, 0.024))

@@ -10,15 +10,12 @@ daemons on one machine): writes stall for 15.6 to 16.9 s when a host's mon and O
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world.ceph.model import Mon
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.ceph.core import CephCore
-    from pytest_pveha.sim.world.ceph.wires import Wires
+lazy from pytest_pveha.sim.world.ceph.core import CephCore
+lazy from pytest_pveha.sim.world.ceph.wires import Wires
 
 _MISSED = (5.0, 10.0)
 """Seconds until mons that are no majority notice it."""

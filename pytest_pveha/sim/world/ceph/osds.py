@@ -9,14 +9,11 @@ the cluster network alone a stall of 25 s.
 """
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world.ceph.model import Osd
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.ceph.cluster_map import CephMap
-    from pytest_pveha.sim.world.ceph.progress import ProgressEvents
+lazy from pytest_pveha.sim.world.ceph.cluster_map import CephMap
+lazy from pytest_pveha.sim.world.ceph.progress import ProgressEvents
 
 REFUSED = "refused"
 SILENT = "silent"

@@ -1,11 +1,9 @@
 """The manager's progress events: what is under way, and how far it has come (ceph progress, module progress)."""
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 from uuid import NAMESPACE_OID, uuid5
 
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.ceph.cluster_map import CephMap
+lazy from pytest_pveha.sim.world.ceph.cluster_map import CephMap
 
 
 @dataclass(slots=True)

@@ -4,10 +4,7 @@ When a whole room is down, half of the copies are enough to serve clients, until
 Source: Ceph's documentation ("Stretch clusters"); seen on Pacific: degraded_stretch_mode 30.5 s after the cut.
 """
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.ceph.cluster_map import CephMap
+lazy from pytest_pveha.sim.world.ceph.cluster_map import CephMap
 
 _SECONDS = (1.0, 4.0)
 """Seconds from the last OSD's being called down until the mons react."""

@@ -6,15 +6,12 @@ an hour it stays failed until ``systemctl reset-failed``. Source: Ceph's unit fi
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world.ceph.model import description, kind_of
 from pytest_pveha.sim.world.ceph.osds import REPORTED, Osds
 from pytest_pveha.sim.world.model import Node, UnitState
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.ceph.cluster_map import CephMap
+lazy from pytest_pveha.sim.world.ceph.cluster_map import CephMap
 
 TARGETS = ("ceph.target", "ceph-mon.target", "ceph-mgr.target", "ceph-osd.target")
 _BURST = {"ceph-mon": 5, "ceph-mgr": 3, "ceph-osd": 3}

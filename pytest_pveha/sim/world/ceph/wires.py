@@ -4,12 +4,8 @@ Addresses: 10.98.0.N on the public network, 10.98.1.N on the cluster's, N being 
 nodes drop packets as on the other networks. Ports: mons 3300 and 6789, OSDs 6800 to 7568 (Ceph's network reference).
 """
 
-from typing import TYPE_CHECKING
-
 from pytest_pveha.sim.world.ceph.model import Mon
-
-if TYPE_CHECKING:
-    from pytest_pveha.sim.world.ceph.core import CephCore
+lazy from pytest_pveha.sim.world.ceph.core import CephCore
 
 PUBLIC = "public"
 CLUSTER = "cluster"
