@@ -73,14 +73,12 @@ def _propose_health_commands(source: Source, draft: Draft) -> None:
     on_nodes = storages_on_nodes(source.storages.values(), nodes.named(addresses), hosts)
     used = set(chain.from_iterable(map(source.disks_of, source.guests)))
     for name, storage in source.storages.items():
-        if storage not in used:
+        if storage not in used or name not in on_nodes:
             continue
-        if name in on_nodes:
+        if on_nodes[name].is_certain:
             comment = "must end with 0 only if all copies are in sync; no node goes down without it"
-        elif storage.is_shared_plugin:
-            comment = "if it keeps copies on the nodes: must end with 0 only if they are in sync"
         else:
-            continue
+            comment = 'no node goes down without it; ["true"] will do if neither a node nor a guest serves the storage'
         if draft.get("storages") is None:
             draft.put("storages", value={})
         if draft.get("storages", name) is None:  # an empty entry would ask for tests of its server

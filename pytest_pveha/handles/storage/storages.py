@@ -40,6 +40,9 @@ _BUILT_IN: Final = frozenset({
     "zfs", "zfspool",
 })  # fmt: skip
 """The storage types that come with Proxmox VE 8 or 9 (pve-storage, src/PVE/Storage)."""
+_EXTERNAL_ARRAYS: Final = frozenset({"blockbridge", "purestorage"})
+"""The types of plug-ins for arrays outside of the cluster (blockbridge/blockbridge-kb, guide/proxmox/index.md; README
+of pve-purestorage-plugin). A plug-in for a NAS that often runs as a guest, such as TrueNAS, doesn't belong here."""
 
 _VOLUME = re.compile(r"(\S.*?) +\S+ +[a-z][a-z-]* +(?:-|~?\d+)(?: +(\d+))? *$")
 """A line of ``pvesm list``: volume, format, type, size (approximate or missing in newer versions), and owner
@@ -75,6 +78,8 @@ class Defined:
     """nvmeof: the number of its portals."""
     by_kernel: bool = False
     """rbd: whether the kernel maps its images (``krbd``)."""
+    further_servers: tuple[str, ...] = ()
+    """glusterfs: the second server; nvmeof: the portals; both as configured."""
 
     @property
     def in_qemu(self) -> bool:
@@ -94,6 +99,11 @@ class Defined:
     def is_shared_plugin(self) -> bool:
         """Return whether a vendor's plug-in provides it, so that its type doesn't tell us where the data is."""
         return self.shared and self.type not in _BUILT_IN
+
+    @property
+    def has_unknown_type(self) -> bool:
+        """Return whether its type is neither one of Proxmox VE's own nor that of a known external array."""
+        return self.type not in _BUILT_IN | _EXTERNAL_ARRAYS
 
     @property
     def allocates(self) -> bool:
@@ -331,6 +341,7 @@ def reaches(node: Node, server: str, port: int, deadline: Deadline | None = None
 
 
 def _defined(row: JsonObject) -> Defined:
+    portals = re.findall(r"[^,;\s]+", row.word("portals", "")) if row.word("type") == NVME else []
     return Defined(
         name=row.word("storage"),
         type=row.word("type"),
@@ -346,7 +357,8 @@ def _defined(row: JsonObject) -> Defined:
         external=bool(row.values.get("monhost")),
         group=row.word("vgname", ""),
         by_kernel=row.truth("krbd", False),
-        portals=len(re.findall(r"[^,;\s]+", row.word("portals", ""))) if row.word("type") == NVME else 0,
+        portals=len(portals),
+        further_servers=tuple(portals or row.word("server2", "").split()),
     )
 
 

@@ -8,7 +8,8 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.network import services
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, ISCSI, PBS
+from pytest_pveha.handles.storage.on_nodes import mount_at
+from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, ISCSI, NVME, PBS, Defined
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,14 +32,31 @@ def storage_servers(site: Site, *, holding_guests: bool = False, backups: bool =
         holding_guests: only of those that can hold guests' disks.
         backups: also Proxmox Backup Servers.
     """
-    node = next(iter(site.nodes))
     for storage in site.storages.defined().values():
-        if not storage.server or storage.disabled or (storage.type == PBS and not backups):
+        if storage.disabled or (storage.type == PBS and not backups):
             continue
-        holds = bool(storage.content & HOLDS_GUESTS) or storage.type == ISCSI
-        if holds or not holding_guests:
-            addresses = services.resolved(node, services.host_of(storage.server))
-            yield NeededService(f"the server of storage {storage.name}", addresses)
+        holds = bool(storage.content & HOLDS_GUESTS) or storage.type in (ISCSI, NVME)
+        if holding_guests and not holds:
+            continue
+        name = f"the server of storage {storage.name}"
+        if storage.server:
+            yield NeededService(name, services.resolved(next(iter(site.nodes)), services.host_of(storage.server)))
+        elif holds and (addresses := _portals(storage) or _mounted_from(site, storage)):
+            yield NeededService(name, addresses)
+
+
+def _portals(storage: Defined) -> tuple[str, ...]:
+    return tuple(filter(services.is_address, map(services.host_of, storage.further_servers)))
+
+
+def _mounted_from(site: Site, storage: Defined) -> tuple[str, ...]:
+    """Return the address of the NFS or CIFS server below a shared folder; nothing if it has none."""
+    node = next((node for node in site.nodes if storage.on(node.name)), None)
+    if node is None or not storage.shared_by_word or not storage.path:
+        return ()
+    mount = mount_at(node, storage.path)
+    address = mount.option("addr") if mount else None
+    return (address,) if address else ()
 
 
 def of_nodes(site: Site) -> list[NeededService]:

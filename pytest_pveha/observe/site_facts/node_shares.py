@@ -51,6 +51,11 @@ class NodeShares:
         """The nodes that serve anything."""
         return {*self.servers.values(), *(mount.server for mount in self.mounts)}
 
+    def has_one_server(self, name: str) -> bool:
+        """Return whether a single node serves that storage, or the mount that holds its folder."""
+        path = PurePosixPath(self.defined[name].path if name in self.defined else "")
+        return name in self.servers or any(path.is_relative_to(mount.target) for mount in self.mounts)
+
     def needs(self, hardware: Hardware, home: str) -> list[ServedNeed]:
         """Return what a guest of ``home`` needs of these shares, its disks first."""
         needs = []

@@ -224,7 +224,7 @@ def test_what_cannot_be_told_is_not_broken(site: str) -> None:
 ELSEWHERE = {"clock-too-vague", "ha-armed-unknown", "survival-unknown", "ha-rule-not-understood", "stale-lock"}
 ELSEWHERE |= {"storage-not-healthy", "storage-health-unknown", "guest-cannot-start", "ceph-copies-unknown"}
 ELSEWHERE |= {"storage-health-unasked", "ceph-link-missing", "ceph-routes-unknown", "node-serves-storage"}
-ELSEWHERE |= {"guest-cannot-return"}
+ELSEWHERE |= {"storage-type-unknown", "guest-cannot-return"}
 """Objections that unit tests show, or a readiness test, or test_storage_health.py."""
 
 

@@ -14,6 +14,8 @@ from pytest_pveha.handles.site_parts import SiteParts
 from pytest_pveha.handles.storage.on_nodes import storages_on_nodes
 from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.needed_services import storage_servers
+from pytest_pveha.observe.site_facts.node_shares import NodeShares, ServedMount
 from pytest_pveha.readiness.check import PARTS
 from pytest_pveha.readiness.storage import replicas
 from tests.support import site_kit
@@ -68,6 +70,45 @@ def test_a_whole_mesh_and_a_healthy_storage_refuse_nothing(monkeypatch):
         assert objections(observer) == {}
 
 
+@pytest.mark.parametrize(
+    ("kind", "is_used", "blocks", "refusals"),
+    [
+        ("vendor", True, {}, {"storage-type-unknown"}),
+        ("vendor", True, {"storages": {"mirror": {"healthy": ["true"]}}}, set()),
+        ("vendor", False, {}, set()),
+        ("purestorage", True, {}, set()),
+    ],
+)
+def test_a_storage_of_an_unknown_type_needs_a_word_in_the_inventory(monkeypatch, kind, is_used, blocks, refusals):
+    guests = [{"id": "vm:101", "storage": "mirror" if is_used else "other"}]
+    with site_kit.site(monkeypatch, blocks, storages={**DRBD, "other": {"type": "nfs"}}, guests=guests) as observer:
+        defined = observer.site.storages.defined()
+        state(observer.site.storages, defined=defined | {"mirror": replace(defined["mirror"], type=kind)})
+        findings = DryRun(observer, Terms(None)).objections(Reach(frozenset({"pve2"})))
+        assert codes(findings) == refusals
+        assert all('storages.mirror.healthy in the inventory to ["true"]' in finding.remedy for finding in findings)
+
+
+@pytest.mark.parametrize(
+    ("kind", "keys", "output", "addresses"),
+    [
+        ("nvmeof", {"further_servers": ("192.0.2.8:4420", "192.0.2.9")}, "", [("192.0.2.8", "192.0.2.9")]),
+        ("dir", {"path": "/mnt/a/b"}, "nas:/a /mnt/a nfs4 rw,addr=192.0.2.9\n", [("192.0.2.9",)]),
+        ("dir", {"path": "/srv"}, "/dev/sda / ext4 rw\nnas:/a /mnt/a nfs4 rw,addr=192.0.2.9\n", []),
+    ],
+)
+def test_portals_and_the_servers_of_shared_folders_are_sought_among_the_guests(kind, keys, output, addresses):
+    defined = {"vault": Defined("vault", kind, True, IMAGES, **keys)}
+    site = fake_site(nodes=[fake_node(ssh=printed(output))], storages=dict(defined=defined))
+    assert [server.addresses for server in storage_servers(site, holding_guests=True)] == addresses
+
+
+def test_a_folder_that_one_node_exports_has_no_copies():
+    defined = {name: Defined(name, "dir", True, IMAGES, path=f"/mnt/{name}") for name in ("a", "b")}
+    shares = NodeShares(mounts=(ServedMount("n2", "/mnt/a", "n1"),), defined=defined)
+    assert [name for name in defined if shares.has_one_server(name)] == ["a"]
+
+
 LVM_ON = "/dev/{0} {0}  disk   \n/dev/mapper/vg-vm--1 dm-3 {0} lvm   \n"
 
 
@@ -83,10 +124,21 @@ LVM_ON = "/dev/{0} {0}  disk   \n/dev/mapper/vg-vm--1 dm-3 {0} lvm   \n"
         ("dir", {"path": "/mnt/a"}, "/dev/drbd1 /mnt/a ocfs2 rw\n", True),
         ("dir", {"path": "/mnt/a"}, "192.0.2.1:/ /mnt/a ceph rw\n", False),
         ("vitastor", {}, "", True),
-        ("vendor", {}, "", False),
+        ("vendor", {}, "", True),
+        ("purestorage", {}, "", False),
+        ("blockbridge", {}, "", False),
+        ("zfspool", {}, "", False),
+        ("glusterfs", {"server": "gluster-a"}, "192.0.2.1 STREAM gluster-a\n", True),
+        ("glusterfs", {"server": "192.0.2.9", "further_servers": ("192.0.2.1",)}, "", True),
+        ("nfs", {"server": "floating.example.org"}, "192.0.2.1 STREAM floating.example.org\n", True),
+        ("nfs", {"server": "nas.example.org"}, "192.0.2.9 STREAM nas.example.org\n", False),
+        ("nvmeof", {"further_servers": ("192.0.2.9:4420", "192.0.2.1:4420")}, "", True),
+        ("nvmeof", {"further_servers": ("192.0.2.9:4420",)}, "", False),
+        ("dir", {"path": "/mnt/a"}, "//floating/a /mnt/a cifs rw,addr=192.0.2.1\n", True),
+        ("dir", {"path": "/mnt/a"}, "//nas/a /mnt/a cifs rw,addr=192.0.2.9\n", False),
     ],
 )
-def test_a_storage_is_on_the_nodes_only_by_evidence(kind, keys, output, is_on_nodes):
+def test_a_storage_counts_as_on_the_nodes_by_evidence_or_by_an_unknown_type(kind, keys, output, is_on_nodes):
     storage = Defined("vault", kind, True, IMAGES, **keys)
     nodes = Nodes([fake_node(ssh=printed(output))])
     assert ("vault" in storages_on_nodes([storage], nodes, ["n1", "192.0.2.1"])) is is_on_nodes

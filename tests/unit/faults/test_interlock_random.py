@@ -19,6 +19,7 @@ from pytest_pveha.faults.safety.objections.storages import HEALTH_UNKNOWN, NOT_H
 from pytest_pveha.handles.cluster.cluster import GuestRow, RunningTask, Totem
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.node import ClockOffset, Votes
+from pytest_pveha.handles.storage.on_nodes import OnNodes
 from pytest_pveha.observe.ceph_facts.ceph_routes import CephRoutes, RoutedNetwork
 from pytest_pveha.observe.site_facts.node_shares import NodeShares
 from pytest_pveha.terms.finding import Code
@@ -335,7 +336,7 @@ def _routes(draw: Draw) -> Case:
 
 
 def _can_be_asked(draw: Draw) -> Case:
-    unasked = draw(st.sampled_from([{}, {"mirror": "its type is drbd"}]))
+    unasked = draw(st.sampled_from([{}, {"mirror": OnNodes("its type is drbd")}]))
     wish = draw(st.sampled_from([ONE, NOTHING]))
     return replace(MINE, unasked_storages=unasked), wish, bool(unasked) and wish is ONE
 

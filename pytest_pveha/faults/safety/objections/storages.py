@@ -10,7 +10,7 @@ from pytest_pveha.faults.safety.objections.survey import FaultSurvey
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.node import ADDRESSES
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storage.on_nodes import storages_on_nodes
+from pytest_pveha.handles.storage.on_nodes import OnNodes, storages_on_nodes
 from pytest_pveha.observe.site_facts.node_shares import NodeShares, node_shares
 from pytest_pveha.terms.finding import Finding
 
@@ -30,6 +30,13 @@ NO_COMMAND = objection(
     "storage-health-unasked",
     "storage {subject} keeps guests' disks on the nodes, and we can't see whether its copies are in sync",
     "Set storages.{subject}.healthy in the inventory to a command that ends with 0 only if they are",
+    ObjectionKind.UNKNOWN,
+)
+TYPE_UNKNOWN = objection(
+    "storage-type-unknown",
+    "we can't tell whether storage {subject} keeps guests' disks on the nodes",
+    "If neither a node nor a guest serves it to other nodes, set storages.{subject}.healthy in the inventory to "
+    '["true"]. Otherwise set it to a command that ends with 0 only if all copies are in sync',
     ObjectionKind.UNKNOWN,
 )
 SERVES_GUESTS = objection(
@@ -83,11 +90,8 @@ class StorageSurvey(FaultSurvey):
         return {storage: asked(self.site, storage) for storage in self.site.storage_health}
 
     @cached_property
-    def unasked_storages(self) -> Mapping[str, str]:
-        """Storages in use that the nodes serve themselves, and whose health no command of the inventory tells.
-
-        Each comes with the evidence that it lives on the nodes.
-        """
+    def unasked_storages(self) -> Mapping[str, OnNodes]:
+        """Storages in use that the nodes may serve themselves, and whose health no command of the inventory tells."""
         site = self.site
         if not self.proxmox:
             return {}
@@ -100,7 +104,7 @@ class StorageSurvey(FaultSurvey):
             return {}
         used = self._used_storages()
         # a storage with a single server has no copies that could be out of sync
-        return {name: evidence for name, evidence in on_nodes.items() if name in used - self.shares.servers.keys()}
+        return {name: why for name, why in on_nodes.items() if name in used and not self.shares.has_one_server(name)}
 
     def _used_storages(self) -> set[str]:
         """Return the storages with a disk of a running guest. CD images don't count."""
@@ -129,5 +133,5 @@ def in_sync(survey: StorageSurvey, reach: Reach) -> Objections:
 def can_be_asked(survey: StorageSurvey, reach: Reach) -> Objections:
     """A node may have the last current copy of a disk, and only the storage's own tools know."""
     if reach.nodes:
-        for storage, sign in survey.unasked_storages.items():
-            yield NO_COMMAND(storage, sign)
+        for storage, why in survey.unasked_storages.items():
+            yield (NO_COMMAND if why.is_certain else TYPE_UNKNOWN)(storage, why.reason)
