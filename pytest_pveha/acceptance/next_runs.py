@@ -13,10 +13,12 @@ from typing import Final
 
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.proving.guest_needs import SEEN_IN_A_COPY
+from pytest_pveha.acceptance.proving.watchdogs import hardware_watchdog
 from pytest_pveha.acceptance.proving_runs import (
     BACKUP_TRIAL,
     QUICK_RUN,
     READINESS_RUN,
+    RESET,
     TRIES,
     AdvisedRequirement,
     AdvisedStatus,
@@ -313,6 +315,8 @@ def _is_in_acceptance(site: Evidence, proving_run: ProvingRun) -> bool:
     """Return whether the preset ``acceptance`` has that run's tests. A single test must have been in a preset's run."""
     if proving_run.production or proving_run.scope:
         return False
+    if proving_run.test == RESET and hardware_watchdog(site, proving_run.node):
+        return True
     # an update adds the watchdog's test to the preset
     preset_runs = [run for run in site.runs if run.is_preset and not run.updated_nodes]
     return not proving_run.test or any(proving_run.test in map(without_file, run.selected) for run in preset_runs)

@@ -10,6 +10,7 @@ from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.node_turns import node_turns
 from pytest_pveha.acceptance.proving.guests import guests_of
 from pytest_pveha.acceptance.proving.restores import restore_test
+from pytest_pveha.acceptance.proving.watchdogs import needs_reset_soon
 from pytest_pveha.acceptance.proving_runs import AdvisedStatus, with_proving_runs
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.acceptance.whose_turn import due_tests
@@ -45,7 +46,7 @@ def record_needs(status: Status) -> RecordNeeds:
 
 def _own_proof_lasts(site: Evidence, then: Evidence, node: str) -> bool:
     run = site.last_test(node)
-    if run is None or run.loss_of(node) is not Outcome.ACCEPTED:
+    if run is None or run.loss_of(node) is not Outcome.ACCEPTED or needs_reset_soon(then, node):
         return False
     return not site.why_own_proof_ended(node, run) and not then.expires_soon(run)
 

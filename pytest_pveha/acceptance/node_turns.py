@@ -4,6 +4,7 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from pytest_pveha.acceptance.proving.shared_software import shared_software
+from pytest_pveha.acceptance.proving.watchdogs import needs_reset_soon
 from pytest_pveha.acceptance.proving_runs import TRIES, AdvisedStatus, needed_runs, tries_in_vain
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.verdicts import Outcome
@@ -66,7 +67,8 @@ def nodes_to_lose(status: AdvisedStatus, due: Collection[str], tried: Collection
     waiting = []
     for node in sorted(due, key=lambda node: (turns[node], node)):
         software = shared_software(site, node)
-        if software is None or site.expires_soon(software.own_run) or node in needed or node not in tried:
+        needs_its_turn = node in needed or node not in tried or needs_reset_soon(site, node)
+        if software is None or site.expires_soon(software.own_run) or needs_its_turn:
             lost.append(node)
         else:
             waiting.append(software)

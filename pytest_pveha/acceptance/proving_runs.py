@@ -6,7 +6,7 @@ from functools import cached_property
 from typing import Final
 
 from pytest_pveha.acceptance.model import Requirement, Status, StatusOf
-from pytest_pveha.acceptance.proving import gaps
+from pytest_pveha.acceptance.proving import gaps, watchdogs
 from pytest_pveha.acceptance.proving.gaps import Lack, ProofGap
 from pytest_pveha.acceptance.proving.guest_needs import SEEN_IN_A_COPY
 from pytest_pveha.acceptance.proving.guest_obstacles import BootTiming
@@ -19,10 +19,12 @@ from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge import classic
 from pytest_pveha.terms import verdicts, words
 from pytest_pveha.terms.completeness import Kind, State
-from pytest_pveha.terms.pytest_ids import target_of, without_file
+from pytest_pveha.terms.pytest_ids import function_of, target_of, without_file
 from pytest_pveha.terms.verdicts import Outcome
+from pytest_pveha.terms.watchdogs import WATCHDOG_TEST
 
 BACKUP_TRIAL: Final = "backup_trial[all]"
+RESET: Final = f"{WATCHDOG_TEST}[other-1-watchdog-mux]"
 TRIES: Final = 2
 """How many runs a job spends on something in vain, as long as the inventory and the cluster stay the same."""
 
@@ -137,6 +139,8 @@ class _Runs:
             return _after_obstacle(gap, name)
         if name not in self.status.testable_nodes:
             return None
+        if gap.code is gaps.WATCHDOG_UNTRIED:
+            return ProvingRun(node=name, test=RESET)
         # after a vain try, name the node, so that the run doesn't choose another
         if gap.code is gaps.LOSS_PUT_OFF or tries_in_vain(self.site, name):
             return ProvingRun(node=name)
@@ -147,7 +151,9 @@ class _Runs:
         return ProvingRun(node=name) if self._needs_no_loss(name) else self.of(self._nodes[name])
 
     def _needs_no_loss(self, name: str) -> bool:
-        """Return whether the node is proven, or needs only that another one stands for it."""
+        """Return whether the node is proven, or needs only its reset, or that another one stands for it."""
+        if self._nodes[name].has_gap(gaps.WATCHDOG_UNTRIED):
+            return True
         return self._nodes[name].state is State.PROVEN or shared_software(self.site, name) is not None
 
     def _loss_of_any(self) -> ProvingRun:
@@ -358,13 +364,18 @@ def tries_in_vain(site: Evidence, node: str) -> int:
     is_unfit = site.why_untestable(node) is not None
     tries = 0
     for run in site.tries:
-        if run.loss_of(node) is Outcome.ACCEPTED and run in site.fresh_runs:
+        if run.loss_of(node) is Outcome.ACCEPTED and run in site.fresh_runs and not _missed_reset(site, run, node):
             tries = 0
             continue
         was_unfit = any(why.subject == node for why in run.entry.unfit_nodes)
         if run.has_tried(node) or _found_no_victim(run) or (is_unfit and was_unfit):
             tries += 1
     return tries
+
+
+def _missed_reset(site: Evidence, run: SourceRun, node: str) -> bool:
+    """Return whether the run had tests of watchdogs, and the node's hardware watchdog is still unproven."""
+    return watchdogs.lacks_reset(site, node) and WATCHDOG_TEST in map(function_of, run.selected)
 
 
 def _found_no_victim(run: SourceRun) -> bool:

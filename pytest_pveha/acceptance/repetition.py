@@ -32,9 +32,10 @@ from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.judge.endings import STOPPED
 from pytest_pveha.logbook.kinds import RecoveryTimes
 from pytest_pveha.terms.completeness import Kind, State
-from pytest_pveha.terms.pytest_ids import target_of, without_target
+from pytest_pveha.terms.pytest_ids import function_of, target_of, without_target
 from pytest_pveha.terms.refusals import TOO_LATE
 from pytest_pveha.terms.verdicts import Outcome, is_test
+from pytest_pveha.terms.watchdogs import WATCHDOG_TEST
 from pytest_pveha.terms.words import joined, scenario
 
 _ANY_RESTORE: Final = without_target(restore_test(""))
@@ -101,6 +102,7 @@ def due_steps(
     """
     if not status.evidence.runs:
         return due_run(status, tests, nodes)
+    tests = _without_settled_resets(status.evidence, tests)
     job = _Job.of(with_proving_runs(status), tests, nodes, refused)
     reasons = _reasons(job)
     has_failed = any(result.outcome.is_failure for result in status.evidence.fresh)
@@ -117,6 +119,12 @@ def due_steps(
         pursued += job.copies_after_update(untried_hardware)
     due_tests, due_nodes = _due_tests_and_nodes(job, pursued, losses, tried)
     return replace(due, only=sorted(job.selected[name] for name in due_tests), nodes=sorted(due_nodes))
+
+
+def _without_settled_resets(site: Evidence, tests: Sequence[str]) -> list[str]:
+    """Leave out the tests of watchdogs, unless they have to be repeated. A node that is due brings its reset along."""
+    unpassed = {result.id for result in site.fresh if result.outcome not in (Outcome.ACCEPTED, Outcome.NOT_PROVEN)}
+    return [test for test in tests if function_of(test) != WATCHDOG_TEST or same_id(test) in unpassed]
 
 
 def with_new_consent(status: Status) -> Status:
@@ -143,10 +151,10 @@ def _due_tests_and_nodes(
     nodes = set(nodes_to_lose(job.status, due_nodes, set(tried) - steps if as_master else ()))
     if as_master and (nodes != due_nodes or due_functions.intersection(map(without_target, as_master))):
         tests.update(as_master)
-    # what didn't pass is repeated with the same target, and a power loss on the same node
+    # what didn't pass is repeated with the same target, and a power loss or a reset on the same node
     for result in _unpassed_results(job, due_functions):
         tests.add(result.id)
-        if job.selected[result.id] in losses:
+        if job.selected[result.id] in losses or function_of(result.id) == WATCHDOG_TEST:
             nodes |= result.targets.intersection(job.reached)
     tests = _with_due_targets(job, tests, due_functions, losses)
     # a reason that names neither a test nor a restore is about a node, a step or a guest's failover

@@ -9,6 +9,7 @@ from pytest_pveha.acceptance.after_a_job import mark_end_of_job
 from pytest_pveha.acceptance.folder import ComingRecord, WrittenRecord, write_record
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.proving.shared_software import shared_software
+from pytest_pveha.acceptance.proving.watchdogs import lacks_reset
 from pytest_pveha.acceptance.proving_runs import QUICK_RUN, with_proving_runs
 from pytest_pveha.acceptance.repairs import repairs
 from pytest_pveha.acceptance.requirements import evaluate
@@ -52,7 +53,8 @@ def foresee_record(status: Status, foreseen: Mapping[str, Finding], tried: Colle
             gaps.setdefault(guest.id, lack)
     lost = sorted(site.nodes.difference(gaps))
     for node in gaps.keys() & tried:
-        if (software := shared_software(site, node)) and software.would_follow_from(lost):
+        software = shared_software(site, node)
+        if software and software.would_follow_from(lost) and not lacks_reset(site, node):
             del gaps[node]  # the run can't empty it, but another node stands for it
     gaps = short_rtos(site.inventory) | gaps
     return outlook_of(evaluate(site, foreseen=gaps, testable=site.nodes.difference(gaps)))

@@ -12,6 +12,7 @@ from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.acceptance.whose_turn import with_agenda
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PvehaError
+from pytest_pveha.handles.nodes import watchdog
 from pytest_pveha.hooks.pinned_tests import PinnedTests
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.results.history import History, history
@@ -108,6 +109,13 @@ class SiteLook:
             with suppress(PvehaError), targets_asked(self._inventory, "node") as site:
                 return {node for node in nodes if site.has([ha_guests], node)}
         return set(nodes)
+
+    @cached_property
+    def has_hardware_watchdog(self) -> bool:
+        if self.may_connect:
+            with suppress(PvehaError), visited(self._inventory) as site:
+                return any(driver not in ("", watchdog.SOFTWARE) for driver in site.nodes.each(watchdog.named).values())
+        return False
 
     @cached_property
     def with_waiting_kernel(self) -> list[str]:

@@ -120,6 +120,9 @@ LOSS_UNCLEAR: Final = GapCode("loss-unclear", _MISSING, "Its last test wasn't ac
 LOSS_STALE: Final = GapCode("loss-stale", _MISSING, "Its last test no longer counts. {details}")
 SOFTWARE_UNPROVEN: Final = GapCode("software-unproven", _MISSING, "Its last test no longer counts. {details}")
 """Its own proof holds, so the loss of another node can close this gap."""
+WATCHDOG_UNTRIED: Final = GapCode(
+    "watchdog-untried", _MISSING, "No test that still counts has seen its hardware watchdog ({driver}) reset it."
+)
 LOSS_PUT_OFF: Final = GapCode("loss-put-off", _MISSING)
 """The last run didn't test the node, for a cause that may pass."""
 CABLE_FAILED: Final = GapCode("cable-failed", _FAILED)

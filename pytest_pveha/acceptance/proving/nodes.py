@@ -1,7 +1,7 @@
 """A node is proven if it went down without warning in a test that passed, and its present software is proven.
 
-That test is the node's own proof, of its BMC, its watchdog, its cables and its way back. It outlasts updates.
-``shared_software.py`` tells whether another node's loss has proven the software since.
+That test is the node's own proof, of its cables and its way back. It outlasts updates. ``shared_software.py`` tells
+whether another node's loss has proven the software since. A hardware watchdog needs its own test (``watchdogs.py``).
 """
 
 from collections.abc import Collection, Mapping
@@ -11,7 +11,7 @@ from typing import Final
 
 from pytest_pveha.acceptance.counting.expiry import is_loss
 from pytest_pveha.acceptance.model import Proof, Requirement, worst_first
-from pytest_pveha.acceptance.proving import cables, gaps
+from pytest_pveha.acceptance.proving import cables, gaps, watchdogs
 from pytest_pveha.acceptance.proving.gaps import ProofGap
 from pytest_pveha.acceptance.proving.shared_software import shared_software
 from pytest_pveha.acceptance.refusal_codes import rules_out_a_node
@@ -41,16 +41,19 @@ def _requirement(site: Evidence, name: str) -> Requirement:
         return node.lacking(gaps.UNTESTED())
     if gap := _gap_of_loss(site, name, last_run) or cables.broken_off(site, name, last_run):
         return node.lacking(gap)
+    if watchdogs.lacks_reset(site, name):
+        return node.lacking(gaps.WATCHDOG_UNTRIED(driver=watchdogs.hardware_watchdog(site, name)))
+    own_runs = (last_run, watchdogs.reset_in(site, name) or last_run)
     own_proofs = _proofs_of_loss(site, name, last_run)
     software = shared_software(site, name)
     if software is None:  # it was lost on its present software
-        return replace(node, proofs=own_proofs).proven(last_run)
+        return replace(node, proofs=own_proofs).proven(*own_runs)
     if not (software.master_loss and software.kernel_loss and software.tried_in):
         causes = site.why_loss_is_stale(name, last_run), software.what_is_missing
         return node.lacking(gaps.SOFTWARE_UNPROVEN(" ".join(cause.text for cause in causes if cause)))
     proofs = (*own_proofs, *worst_first(site, [software.master_loss.result], _MEASURES))
     node = replace(node, proofs=proofs, software_by=software.proven_by)
-    runs = (last_run, software.master_loss.result.run, software.kernel_loss.result.run, software.tried_in)
+    runs = (*own_runs, software.master_loss.result.run, software.kernel_loss.result.run, software.tried_in)
     return node.proven(*runs, limits="" if software.has_booted else "No test has booted it since the update.")
 
 

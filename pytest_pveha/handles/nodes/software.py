@@ -14,8 +14,8 @@ from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.json_reply import JsonObject, some_rows
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.nodes import watchdog
 from pytest_pveha.handles.nodes.logs import kinds_of_lines
-from pytest_pveha.handles.nodes.watchdog import IDENTITY
 from pytest_pveha.handles.shell import ShellLine, quote
 from pytest_pveha.handles.shell_reading import Reading, printed, succeeds, whatever_printed
 from pytest_pveha.handles.wire import redaction
@@ -40,7 +40,6 @@ _WITH_PLUGINS = whatever_printed("dpkg-query", "-S", "/usr/share/perl5/PVE/Stora
 """The packages with files in the folder from which Proxmox loads storage plugins (pve-storage, PVE/Storage.pm)."""
 _KERNEL = printed("uname", "-r")
 _FIRMWARE = printed("cat", "/sys/class/dmi/id/bios_version")
-_WATCHDOG = printed("cat", IDENTITY)
 _MODEL = printed("cat", "/sys/class/dmi/id/product_name")
 _PROCESSORS = printed("grep", "^model name", "/proc/cpuinfo")
 _DEVICES = printed("lspci", "-n")  # pve-manager depends on pciutils
@@ -70,12 +69,14 @@ def read(node: Node, deadline: Deadline | None = None) -> dict[str, Any]:
     Raises:
         SiteError: the node doesn't answer.
     """
-    of_hardware = (_FIRMWARE, _WATCHDOG, _MODEL, _PROCESSORS, _DEVICES, _LINKS)
+    of_hardware = (_FIRMWARE, *watchdog.READINGS, _MODEL, _PROCESSORS, _DEVICES, _LINKS)
     replies = node.ask_all(deadline, _INSTALLED, _WITH_PLUGINS, _KERNEL, *of_hardware, _ERRORS)
     versions: dict[str, Any] = {"packages": _watched(replies.of(_INSTALLED), replies.of(_WITH_PLUGINS))}
-    for name, reading in (("kernel", _KERNEL), ("firmware", _FIRMWARE), ("watchdog", _WATCHDOG)):
+    for name, reading in (("kernel", _KERNEL), ("firmware", _FIRMWARE)):
         with suppress(ProtocolError):
             versions[name] = replies.of(reading).strip()
+    if driver := watchdog.named_in(replies):
+        versions["watchdog"] = driver
     with suppress(ProtocolError, ValueError):
         links = some_rows(json.loads(replies.of(_LINKS)), f"node {node.name}: its links")
         versions[NICS] = " ".join(sorted(link.word("ifname") for link in links if _is_nic(link)))

@@ -6,10 +6,10 @@ from contextlib import suppress
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.shell_reading import printed, whatever_printed
+from pytest_pveha.handles.shell_reading import Answers, printed, whatever_printed
+from pytest_pveha.terms.watchdogs import SOFTDOG
 
-SOFTWARE = "Software Watchdog"
-"""The name of softdog (softdog.c), a timer of the same kernel that it watches."""
+SOFTWARE = SOFTDOG
 
 IDENTITY = "/sys/class/watchdog/watchdog0/identity"
 """The file with the name of the watchdog's driver."""
@@ -20,6 +20,9 @@ _WANTED = re.compile(r"^[ \t]*WATCHDOG_MODULE=[\"']?(\w+)", re.MULTILINE)
 _BY_ITSELF = "softdog"
 _OPENED = re.compile(r"Watchdog driver '(?P<identity>[^']+)'")
 """watchdog-mux's message when it opens the device (recorded on PVE 9.1.9)."""
+_KERNELS_NAME = whatever_printed("cat", IDENTITY)
+READINGS = (_LOG, _KERNELS_NAME, _SETTINGS)
+"""What ``named_in`` needs."""
 
 
 def identity(node: Node, deadline: Deadline | None = None) -> str:
@@ -34,6 +37,26 @@ def identity(node: Node, deadline: Deadline | None = None) -> str:
     with suppress(ProtocolError):  # journalctl may fail if the journal is empty
         log = node.command(deadline, *_JOURNAL)
     return _identity(node, log, deadline)
+
+
+def named_in(answers: Answers) -> str:
+    """Return the ``identity`` from the answers to ``READINGS``; empty if they don't tell.
+
+    Once watchdog-mux's message has left the journal, only the settings name ipmi_watchdog.
+    """
+    if identities := _OPENED.findall(answers.of(_LOG)):
+        return str(identities[-1])
+    if name := answers.of(_KERNELS_NAME).strip():
+        return name
+    with suppress(ProtocolError):
+        if _WANTED.findall(answers.of(_SETTINGS))[-1:] == ["ipmi_watchdog"]:
+            return "IPMI"
+    return ""
+
+
+def named(node: Node) -> str:
+    """Return the ``identity`` as a run records it; empty if the node doesn't tell."""
+    return named_in(node.ask_all(None, *READINGS))
 
 
 def running(node: Node, deadline: Deadline | None = None) -> str:

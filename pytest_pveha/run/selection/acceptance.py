@@ -2,6 +2,7 @@
 
 * The six classic tests, once each, as in the preset ``quick``.
 * The loss of each node's power. The last of these nodes is CRM master then.
+* If a node has a hardware watchdog, the reset of each node by its watchdog, in the same turn as its power loss.
 * A restore of each guest, unless a permitted restart times its boot, or a budget limits the restores.
 * The site's own tests. One that adds a fault must be listed in the consent.
 * One readiness test, that of the BMCs.
@@ -73,11 +74,11 @@ def is_update(test: SuiteTest) -> bool:
 def is_reset(test: SuiteTest) -> bool:
     """Return whether it is the test in which a node's watchdog resets it."""
     is_ours = test.place.endswith(f"::{WATCHDOG}") and not is_own(test)
-    return is_ours and test.params.get("daemon") == MUX and place_of(test.role) > 0
+    return is_ours and test.params.get("daemon") == MUX
 
 
 def is_added_by_update(test: SuiteTest) -> bool:
-    return is_update(test) or is_reset(test)
+    return is_update(test) or (is_reset(test) and place_of(test.role) > 0)
 
 
 def unlisted(tests: Sequence[SuiteTest], inventory: InventoryFile) -> Reasons:
@@ -130,7 +131,7 @@ def with_own_faults(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
 
 
 def only_due(tests: Sequence[SuiteTest], due: Collection[str], nodes: Collection[str]) -> list[SuiteTest]:
-    """Return the tests with the ids ``due``, plus power losses until there is one for each of ``nodes``.
+    """Return the tests with the ids ``due``, plus power losses and resets until each of ``nodes`` has one.
 
     Readiness tests stay too, and so do tests that judge a kept event. Sets ``due_nodes`` of the kept tests, so that
     only ``nodes`` get their roles.
@@ -140,6 +141,12 @@ def only_due(tests: Sequence[SuiteTest], due: Collection[str], nodes: Collection
     for power_loss in power_losses:  # the CRM master's comes first
         if len(kept_events.intersection(power_losses)) < len(nodes):
             kept_events.add(power_loss)
+    # a reset takes the role of a power loss, so that both share the node's turn
+    lost_roles = {test.role for test in tests if EVENT in test.fixtures and event_of(test) in kept_events}
+    resets = sorted(filter(is_reset, tests), key=lambda test: (test.role not in lost_roles, place_of(test.role)))
+    for reset in resets:
+        if len(kept_events.intersection(map(event_of, resets))) < len(nodes):
+            kept_events.add(event_of(reset))
     kept = [test for test in tests if event_of(test) in kept_events]
     for test in kept:
         if test.role and test.footprint.hits_a_node:

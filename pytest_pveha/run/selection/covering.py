@@ -10,12 +10,13 @@ from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.terms.pytest_ids import without_file, without_target
+from pytest_pveha.terms.watchdogs import WATCHDOG_TEST
 
 EVENT = "power_loss"
 """The event that hits the nodes that no other test takes the power from."""
 
-WATCHDOG = "test_killed_daemon_resets_its_node"
-"""The test that proves a node's watchdog. Where production is out of the way, it runs on every node."""
+WATCHDOG = WATCHDOG_TEST
+"""Where production is out of the way, it runs on every node."""
 
 
 def repeated(tests: Sequence[SuiteTest]) -> list[SuiteTest]:

@@ -105,6 +105,10 @@ class Look(Protocol):
     def busy_nodes(self) -> Set[str]:
         """The nodes that run HA guests; all, if the site can't be asked or if the run will add test guests."""
 
+    @property
+    def has_hardware_watchdog(self) -> bool:
+        """Whether a node is known to have a hardware watchdog."""
+
     def restore_seconds(self, sid: str) -> float:
         """Return the seconds that the size of the guest's backup adds to a usual restore."""
 
@@ -135,6 +139,11 @@ class Given:
         if self.request.campaign is not None:  # it draws the targets, too
             return "all"
         return self.request.preset.scope or ("one-per-role" if self.inventory.simulated else "covering")
+
+    @property
+    def resets_every_node(self) -> bool:
+        """Whether the preset has each node's watchdog reset it, because no node can stand for another's hardware."""
+        return self.request.preset.loses_every_node and self.look.has_hardware_watchdog
 
     @property
     def turns(self) -> History:

@@ -58,7 +58,8 @@ def parameters(metafunc: pytest.Metafunc, given: Given, seen: SeenGuests, *, eve
 def _takes_every_node(metafunc: pytest.Metafunc, given: Given) -> bool:
     """Return whether the test gets a role for each node in a smaller scope. A rule may thin those out later."""
     if metafunc.definition.name == covering.WATCHDOG:
-        return given.scope in ("covering", given.usual_scope) and empties_nodes(given.inventory.production)
+        is_wanted = empties_nodes(given.inventory.production) or given.resets_every_node
+        return given.scope in ("covering", given.usual_scope) and is_wanted
     return given.scope == "covering" and covering.EVENT in metafunc.fixturenames
 
 

@@ -25,7 +25,7 @@ def purpose_of(asked: Sequence[SuiteTest], others: Iterable[SuiteTest], given: G
     applying = [test for test in every if test.not_applicable is None and test.waived is None]
     elsewhere = of_other_nodes(applying, given)
     applying = [test for test in applying if test not in elsewhere]
-    fits_acceptance = given.scope in SMALL_SCOPES and acceptance.covers(asked, applying)
+    fits_acceptance = given.scope in SMALL_SCOPES and _is_in_acceptance(asked, applying, given)
     if fits_acceptance and request.preset.name == ACCEPTANCE:
         return ACCEPTANCE
     if preset.covers(asked, applying):
@@ -33,3 +33,11 @@ def purpose_of(asked: Sequence[SuiteTest], others: Iterable[SuiteTest], given: G
     if fits_acceptance and acceptance.has_consent(inventory) and not request.asks_for_consent:
         return ACCEPTANCE
     return NIGHT
+
+
+def _is_in_acceptance(asked: Sequence[SuiteTest], applying: Sequence[SuiteTest], given: Given) -> bool:
+    """Return whether that preset has all asked tests. It has the resets only where a watchdog is hardware."""
+    others = [test for test in asked if not acceptance.is_reset(test)]
+    if not acceptance.covers(others, applying):
+        return False
+    return len(others) == len(asked) or given.look.has_hardware_watchdog

@@ -62,7 +62,8 @@ def _breaks_only(test: SuiteTest, node: str) -> bool:
 
 def _outside_preset(tests: Sequence[SuiteTest], given: Given) -> Reasons:
     preset = given.request.preset
-    return dict.fromkeys(preset.outside(tests), why.OUTSIDE_PRESET(preset=preset.name))
+    outside = [test for test in preset.outside(tests) if not (acceptance.is_reset(test) and given.resets_every_node)]
+    return dict.fromkeys(outside, why.OUTSIDE_PRESET(preset=preset.name))
 
 
 def _unlisted(tests: Sequence[SuiteTest], given: Given) -> Reasons:

@@ -22,6 +22,14 @@ def test_storage_plugins_kernel_modules_and_the_boot_loader_are_watched() -> Non
     assert "grub-common" in packages
 
 
+@pytest.mark.parametrize(
+    ("module", "driver"), [("softdog", "Software Watchdog"), ("iTCO_wdt", "iTCO_wdt"), ("ipmi_watchdog", "IPMI")]
+)
+def test_the_watchdog_is_recorded_also_if_sysfs_lacks_it(module: str, driver: str) -> None:
+    played = Played(nodes=[{"name": f"pve{number}", "nodeid": number, "watchdog": module} for number in (1, 2, 3)])
+    assert software.read(played.site.nodes["pve1"])["watchdog"] == driver
+
+
 def test_a_vnet_is_no_nic_whatever_its_name() -> None:
     played = Played()
     played.world.points.replace("bridges", lambda old, node: [*old, "dmz", "eng", "eth7"])

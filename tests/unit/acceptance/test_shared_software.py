@@ -30,7 +30,7 @@ OLD = {
     "kernel": "6.14",
     "packages": {"corosync": "1", "openssh-server": "1"},
     "firmware": "2.19",
-    "watchdog": "iTCO_wdt",
+    "watchdog": "Software Watchdog",
     "NICs": "eno1",
     "hardware": "R650",
 }
@@ -145,7 +145,7 @@ def test_nothing_is_claimed_of_a_node_that_no_trial_saw_healthy_since_its_update
         {"packages": {}},
         KERNEL,
         {"firmware": "2.20"},
-        {"watchdog": "Software Watchdog"},
+        {"watchdog": "iTCO_wdt"},
         {"NICs": "enp1s0"},
         {"hardware": "R650, another NIC"},
     ],
@@ -186,9 +186,10 @@ def test_a_package_that_no_failover_needs_may_differ(lab: Lab) -> None:
     assert unproven(lab) == []
 
 
-@pytest.mark.parametrize("pve3", [{"hardware": "DL360"}, {"hardware": ""}, {"watchdog": "Software Watchdog"}])
+@pytest.mark.parametrize("pve3", [{"hardware": "DL360"}, {"hardware": ""}, {"watchdog": "iTCO_wdt"}])
 @pytest.mark.parametrize(("update", "left"), [(PATCH, []), (KERNEL, ["pve3"])])
 def test_only_a_new_kernel_needs_the_same_hardware(lab: Lab, pve3: dict, update: dict, left: list[str]) -> None:
+    lose(lab, "pve3", software({}, pve3=pve3), fault="daemon-killed", test=RESET)
     accept(lab, pve3=pve3)
     assert job(lab, software(update, pve3=pve3)).nodes == ["pve1", *left]
     lose(lab, "pve1", software(update, pve3=pve3))
