@@ -88,7 +88,6 @@ node_state = _nodes
 # checks for run.check, under names that are clear without their modules
 application_checks = _inside_copies.application
 backup_server_agrees = _backups.server_agrees
-backup_verified = _backups.verified
 copy_finishes_boot = _booted_copies.boot_ends
 copy_has_same_content = _copies.same_content
 copy_isolated = _copies.apart

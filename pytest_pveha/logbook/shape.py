@@ -85,17 +85,6 @@ class Shape:
                 data[key.name] = _plain(value)
         return data
 
-    def __getitem__(self, key: str) -> Any:
-        """Return the value of a key. Measures that were written for earlier versions read lines as dictionaries."""
-        return self.to_json()[key]
-
-    def get(self, key: str, default: Any = None) -> Any:
-        """Return the value of a key, or ``default``."""
-        return self.to_json().get(key, default)
-
-    def __contains__(self, key: str) -> bool:
-        return key in self.to_json()
-
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> Self:
         """Return what can be read. A damaged field gets its default, and a damaged item of a list is left out."""

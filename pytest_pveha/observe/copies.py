@@ -432,11 +432,6 @@ def _works_without_agent(observer: Observer, copy: RestoredCopy) -> bool:
     return counts is not None and counts.age > BOOTS / 2 and counts.writes >= BOOT_WRITES
 
 
-def still_up(copy: RestoredCopy) -> Condition:
-    """The copy is still up. This marks the end of the checks in the copy."""
-    return replace(comes_up(copy), name=f"the copy of {copy.of.sid} is up after its checks")
-
-
 # --- kept apart ------------------------------------------------------------------------------------------------------
 
 

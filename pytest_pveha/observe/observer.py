@@ -6,8 +6,7 @@ from dataclasses import dataclass
 from functools import wraps
 from typing import Any, NamedTuple
 
-from pytest_pveha.clock import READ as READ  # extensions import it from here
-from pytest_pveha.clock import SECOND, Instant
+from pytest_pveha.clock import READ, SECOND, Instant
 from pytest_pveha.errors import EvidenceError, NoProxmox, SiteError
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.cluster.cluster import Manager, Membership

@@ -10,6 +10,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.objectives import as_json
 from pytest_pveha.logbook.kinds import (
     Draw,
     EarlierRuns,
@@ -31,7 +32,7 @@ from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.consent_owners import recorded_guests
 from pytest_pveha.run.forecast.outlook import outlook
 from pytest_pveha.run.run_journal import RunJournal
-from pytest_pveha.scenario.objectives import Objectives, as_json
+from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.terms.found_guests import found_to_json
 from pytest_pveha.terms.pytest_ids import without_target
 

@@ -26,9 +26,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.durations import length
 
 WINDOW = 600.0
-PATIENCE = 1800.0
-"""We wait for the end of a rebuild that should take at most ``WINDOW`` seconds, and give it ``PATIENCE``: the rate of
-the prediction is only assumed."""
+"""We wait for the end of a rebuild that should take at most so many seconds."""
 
 WATCHED = 60.0
 """Seconds for which a longer rebuild is watched. Ceph needs as long again to move the copies back."""
@@ -100,11 +98,6 @@ class Outlook:
     @property
     def _too_long(self) -> bool:
         return self.told.seconds() > WINDOW
-
-    @property
-    def mended_within(self) -> str:
-        """How long a test waits for the rebuild: to its end, or for a part of it if it would take too long."""
-        return f"{(WATCHED if self._too_long else PATIENCE) + SLACK:.0f} s"
 
     def given_up(self, osd: OsdDaemon) -> Condition:
         """The mons have marked it out by themselves; where they leave in what is lost, all is as foretold still."""

@@ -4,8 +4,6 @@ from dataclasses import dataclass
 
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.base import Block
-from pytest_pveha.inventory.objectives import as_json as as_json
-from pytest_pveha.inventory.objectives import tier_of_test_guest as tier_of_test_guest
 from pytest_pveha.judge.registry import HasSid
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.price import LIVE

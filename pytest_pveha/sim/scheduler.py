@@ -14,7 +14,7 @@ dictionaries, because a run sends hundreds of thousands of them:
     → guard {peers, deadline}   (← expired {now})       "I am waiting for an answer from these ports"
     → unguard {}                ← grant {now}           the answer came, or it was given up
     → silent {ports}            ← silent {ports, late}  which of these would never answer, and which how late (ns)
-    → silent {connects}         ← silent {lost}         whether a new connection of the guarded call is lost
+    → connects {}               ← connects {lost}       whether a new connection of the guarded call is lost
     → announce {name, rank}     ← ok                    a thread of ours will say hello under that name
     → join {name}               ← grant {now}           wait for its leave
     → wake {name}                                       end its sleep now; without a name mine, from a signal handler
@@ -495,10 +495,11 @@ class Scheduler:
         who.woken = who.connects_in_vain = False
         who.unheard = bool(who.peers) and all(self._site.silent(port) for port in who.peers)
 
-    def _decide_connection(self, who: Participant) -> None:
+    def _on_connects(self, who: Participant, message: dict[str, Any]) -> None:
         """Lose the connection if its peer was silent when the call began. On a paced site, the kernel decides."""
+        del message
         who.connects_in_vain = who.unheard and not self._speed
-        who.send(re="silent", lost=who.connects_in_vain)
+        who.send(re="connects", lost=who.connects_in_vain)
 
     def _guard(self, who: Participant) -> None:
         who.state = "guarded"
@@ -516,10 +517,7 @@ class Scheduler:
         who.send(re="grant", now=self._timeline.now)
 
     def _on_silent(self, who: Participant, message: dict[str, Any]) -> None:
-        if message.get("connects"):
-            self._decide_connection(who)
-        else:
-            who.send(re="silent", **self._mute(message["ports"]))
+        who.send(re="silent", **self._mute(message["ports"]))
 
     def _mute(self, ports: Iterable[int]) -> dict[str, Any]:
         """Return which of these ports would never answer now, and how late the others are (ns)."""

@@ -149,8 +149,7 @@ class _Participant:
         """
         alarm.clear(self.conn.fileno())  # otherwise the site's reply would set it off
         try:
-            # An earlier version may have started this site. An unknown message would end it, but a new key doesn't.
-            self.send(op="silent", ports=[], connects=True)
+            self.send(op="connects")
             message = self.receive()
             if message["re"] == "expired":
                 abort()
@@ -410,37 +409,10 @@ class _Side:
 def stop_site(address: Path) -> None:
     """Ask the site's process to end. Does nothing if it has already ended."""
     with contextlib.suppress(OSError):
-        _tell(address, op="stop")
+        tell_site(address, op="stop")
 
 
-def unplug_controller(address: Path, *, after: float = 0.0, lasting: float | None = None) -> None:
-    """Silence all ports of the site after ``after`` seconds of site time, for ``lasting`` seconds or until plugged in.
-
-    This unplugs only the cable of the machine that runs the tests: nodes keep running and talking to each other. Open
-    connections are reset when the cable is plugged in again.
-
-    Raises:
-        Unreachable: no site answers at that address.
-    """
-    try:
-        _tell(address, op="unplug", after=after, **{"for": lasting})
-    except OSError as error:
-        raise _no_answer(address, error) from error
-
-
-def plug_controller(address: Path) -> None:
-    """Plug the cable of ``unplug_controller`` back in.
-
-    Raises:
-        Unreachable: no site answers at that address.
-    """
-    try:
-        _tell(address, op="plug")
-    except OSError as error:
-        raise _no_answer(address, error) from error
-
-
-def _tell(address: Path, **message: Any) -> None:
+def tell_site(address: Path, **message: Any) -> None:
     """Send the site a message and wait until it is acknowledged, without taking part in the site's time."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as conn:
         conn.connect(str(address))

@@ -10,6 +10,7 @@ from pytest_pveha.faults.guest import BridgeDown, GuestMoved
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.inventory.objectives import tier_of_test_guest
 from pytest_pveha.judge.stand_ins import is_own
 from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.results.history import plain
@@ -19,7 +20,6 @@ from pytest_pveha.run.read_only import visited
 from pytest_pveha.run.selection.covering import EVENT, takes_every_node
 from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
 from pytest_pveha.scenario.footprint import Risk, StorageLoss
-from pytest_pveha.scenario.objectives import tier_of_test_guest
 from pytest_pveha.scenario.roles import LED, Fit, Fits, place_of
 from pytest_pveha.staging.provision.layout import OwnGuest, lay_out, with_writer_elsewhere
 from pytest_pveha.terms import left_out

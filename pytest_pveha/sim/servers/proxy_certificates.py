@@ -9,9 +9,8 @@ from typing import Any
 from pytest_pveha.sim.servers.certs import Authority, NodeCertificate
 
 OWN = "own"
-RENEWED = "renewed"
 ACME = "acme"
-"""A node's first certificate, its next one from the cluster's CA, and one from another CA."""
+"""A node's first certificate, and one from another CA."""
 
 
 class ProxyCertificates(Mapping[str, str]):

@@ -13,7 +13,6 @@ from pytest_pveha.faults.safety.dead_man import STORE
 from pytest_pveha.handles.cluster.cluster_lease import lease_holder
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.network import bonds
-from pytest_pveha.handles.sim_client.clock import plug_controller
 from pytest_pveha.handles.sim_client.process import attach, runtime_directory
 from pytest_pveha.inventory import load
 from pytest_pveha.logbook.healer import LOG
@@ -28,6 +27,7 @@ from pytest_pveha.staging.healing.heal_all import heal_site
 from tests import oracle
 from tests.proof.crash.cells import Cell, LiveRestore, Nested, Staging
 from tests.proof.crash.damage import resets_too_many, trouble, undone_after
+from tests.support.controller_cable import plug_controller
 from tests.support.spared_site import crashes
 from tests.support.whole_run import Place
 

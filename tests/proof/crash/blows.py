@@ -8,9 +8,9 @@ from typing import Any
 
 from pytest_pveha.errors import Unrecorded
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.sim_client.clock import unplug_controller
 from pytest_pveha.handles.wire.pve_api import PveApi
 from pytest_pveha.logbook.journal import Journal, Line
+from tests.support.controller_cable import unplug_controller
 
 WITH_SUPERVISOR = ("kill-both", "abandoned")
 """Kills that end the supervisor too. After the second, nobody comes to heal for a long time."""

@@ -13,12 +13,12 @@ from pytest_pveha.acceptance.concessions import _changes
 from pytest_pveha.errors import AuthRefused, InventoryError
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.inventory.consent import price_refusal
+from pytest_pveha.inventory.objectives import as_json
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.run.found_guests import find_guests, unmatched
 from pytest_pveha.run.plan import PlacedGuest, PlanScene, permitted, plan
 from pytest_pveha.run.planning.consent_block import as_yaml
 from pytest_pveha.run.planning.proposed_consent import ConsentRequest, lacks_stops, proposed_consent
-from pytest_pveha.scenario.objectives import as_json
 from pytest_pveha.terms.found_guests import (
     OFF,
     UNDER_HA,

@@ -9,7 +9,7 @@ from pytest_pveha.judge.measured import counted
 from pytest_pveha.judge.registry import Definition, Measure
 
 def judge_long_waits(test, subject, params):
-    long = sum(row["within"] > params["over"] for row in test.expects)
+    long = sum(row.within > params["over"] for row in test.expects)
     return counted(long, long)
 
 @Definition(judge_long_waits, "count", above="nobody may wait so long", title="waits that may take long")

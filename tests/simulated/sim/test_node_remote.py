@@ -6,12 +6,13 @@ import pytest
 
 from pytest_pveha.errors import Unreachable
 from pytest_pveha.handles.connect import connect
-from pytest_pveha.handles.sim_client.clock import SiteClock, plug_controller, unplug_controller
+from pytest_pveha.handles.sim_client.clock import SiteClock
 from pytest_pveha.handles.sim_client.process import Embedded, start
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.inventory import load
 from tests.support import whole_run
+from tests.support.controller_cable import plug_controller, unplug_controller
 
 STORE = "/var/lib/pveha/4312a98e"
 PUT = (
@@ -126,12 +127,3 @@ def test_a_stopped_sshd(remote: Remote) -> None:
     newcomer.close()
     assert remote.run("systemctl start sshd", node="pve2").exit_status == 0
     assert remote.run("hostname", node="pve2").stdout == b"pve2\n"
-
-
-def test_nobody_there_to_unplug(remote: Remote) -> None:
-    """Without a site at that address whoever pulls the cable is told."""
-    nowhere = remote.address.with_name("nowhere")
-    with pytest.raises(Unreachable, match="does not answer"):
-        unplug_controller(nowhere)
-    with pytest.raises(Unreachable, match="does not answer"):
-        plug_controller(nowhere)

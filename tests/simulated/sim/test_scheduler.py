@@ -432,25 +432,6 @@ def test_a_connection_to_a_silent_port_is_lost_however_fast_this_computer_is(pla
     clock.close()
 
 
-def test_a_site_of_an_earlier_version_is_still_reached(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A killed run's site waits to be healed, even across an upgrade. It doesn't know of lost connections."""
-    asked = []
-
-    def as_released(who, message):
-        asked.append(message["ports"])
-        who.send(re="silent", ports=[], late=[])
-
-    monkeypatch.setattr(place.scheduler, "_on_silent", as_released)
-    clock = place.clock()
-    hold = Hold()
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        address = Address(*server.getsockname())
-        with clock.guard(clock.deadline(5), hold.sever, [address.port]):
-            address.connect(hold).close()
-    clock.close()
-    assert asked == [[]]
-
-
 def test_a_second_run_is_refused(place: Place) -> None:
     """Only one main participant at a time; the message names the process that holds the site."""
     clock = place.clock()

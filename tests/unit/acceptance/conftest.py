@@ -17,11 +17,11 @@ from pytest_pveha.acceptance.record import combine
 from pytest_pveha.acceptance.rows import Record
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.inventory import InventoryFile, load
+from pytest_pveha.inventory.objectives import as_json
 from pytest_pveha.judge.classic import CLASSICS, named_like
 from pytest_pveha.logbook.evidence.manifest import INCIDENT, write_manifest
 from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.run.present import PresentSite
-from pytest_pveha.scenario.objectives import as_json
 from tests.support.journal_builder import TEST, Entry, accepted_run, changed, run_open, seen
 from tests.unit.results.history.test_coverage import sealed
 

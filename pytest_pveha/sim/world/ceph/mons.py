@@ -11,7 +11,6 @@ daemons on one machine): writes stall for 15.6 to 16.9 s when a host's mon and O
 
 from collections.abc import Callable
 
-from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world.ceph.model import Mon
 lazy from pytest_pveha.sim.world.ceph.core import CephCore
@@ -225,8 +224,3 @@ class Managers:
         self.since = self._ceph.world.timeline.now
         self._ceph.world.truth("mgr", {"active": self.active})
         self._ceph.note()
-
-
-def age(since: int, now: int) -> int:
-    """Return the whole seconds between two moments."""
-    return (now - since) // SECOND

@@ -13,7 +13,6 @@ from pytest_pveha.sim.world.ceph.osds import REPORTED, Osds
 from pytest_pveha.sim.world.model import Node, UnitState
 lazy from pytest_pveha.sim.world.ceph.cluster_map import CephMap
 
-TARGETS = ("ceph.target", "ceph-mon.target", "ceph-mgr.target", "ceph-osd.target")
 _BURST = {"ceph-mon": 5, "ceph-mgr": 3, "ceph-osd": 3}
 _AGAIN = 10.0
 _INTERVAL = 1800 * SECOND
