@@ -3,15 +3,18 @@
     python tests/released/make_release.py NAME
 
 makes the folder ``tests/released/NAME`` from the checkout that this Python has installed: inventories and what they
-mean, a plan of each kind of fault, and the fields that each journal line must have. Add by hand, as the folders beside
-it have them, ``run.tar.xz``, a sealed run folder, and a run that has left something to heal: ``killed-run.tar.xz``,
-which was killed during a fault, or ``update-run.tar.xz``, an update that stopped. The tests here then hold every later
-version to it. A release's folder is never changed.
+mean, a plan of each kind of fault, the fields that each journal line must have, and the manual. Add by hand, as the
+folders beside it have them, ``run.tar.xz``, a sealed run folder, and a run that has left something to heal:
+``killed-run.tar.xz``, which was killed during a fault, or ``update-run.tar.xz``, an update that stopped. The tests here
+then hold every later version to it. A release's folder is never changed, but only the newest keeps its manual: name
+that in ``manual.py``.
 """
 
+import io
 import json
 import shutil
 import sys
+import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -33,6 +36,17 @@ def write(folder: Path) -> None:
         _json(folder / "models" / f"{path.stem}.json", json.loads(load(path).model.model_dump_json()))
     _json(folder / "plans.json", list(plans()))
     _json(folder / "journal_fields.json", {kind: sorted(model.required()) for kind, model in KINDS.items()})
+    write_manual(ROOT, folder)
+
+
+def write_manual(checkout: Path, folder: Path) -> None:
+    """Pack the manual's pages and the example inventories. In an archive, no tool reformats them."""
+    with tarfile.open(folder / "manual.tar.xz", "w:xz") as packed:
+        for pattern in ("README.md", "docs/**/*.md", "inventories/*.yml"):
+            for path in sorted(checkout.glob(pattern)):
+                member = tarfile.TarInfo(path.relative_to(checkout).as_posix())
+                member.size = path.stat().st_size
+                packed.addfile(member, io.BytesIO(path.read_bytes()))
 
 
 def plans() -> Iterator[dict[str, Any]]:
