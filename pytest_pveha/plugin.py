@@ -23,6 +23,7 @@ SCOPES = ("one-per-role", "covering", "one-per-room", "all")
 MARKERS = (
     "destructive(blast=…, expected=…, breaks=…, site_reset=…, combined=…, in_a_row=…): breaks something, and heals it",
     "readiness: only reads the cluster, and breaks nothing",
+    "scenario(name): the scenario of the record that the test belongs to, or the part of it that it shows",
     "roles(*names): the roles that the victim plays; the test runs once for each",
     "needs(**what): what the cluster must have for the test to apply",
     "repeats(*tests): these tests inject the same faults, so small scopes leave the test out if all of them run",

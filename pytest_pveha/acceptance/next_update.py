@@ -9,7 +9,6 @@ from pytest_pveha.acceptance.counting.expiry import is_loss
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.node_turns import node_turns
 from pytest_pveha.acceptance.proving.guests import guests_of
-from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.proving.watchdogs import needs_reset_soon
 from pytest_pveha.acceptance.proving_runs import AdvisedStatus, with_proving_runs
 from pytest_pveha.acceptance.what_counts import Evidence
@@ -35,7 +34,7 @@ def record_needs(status: Status) -> RecordNeeds:
     expiring_copies = {sid for sid, run in copies.items() if run and then.expires_soon(run)}
     proven_guests = {guest.id for guest in status.of(Kind.GUEST) if guest.state is State.PROVEN}
     due = due_tests(status)
-    lacking_restores = {guest.id for guest in status.of(Kind.GUEST) if restore_test(guest.id) in due}
+    lacking_restores = {guest.id for guest in status.of(Kind.GUEST) if status.evidence.restore_test(guest.id) in due}
     return RecordNeeds(
         master_turns=_master_turns(status),
         stands_for={node: _with_its_hardware(site, node, lasting_nodes) for node in site.nodes},

@@ -118,7 +118,7 @@ def _words_of_tests(record: Record) -> Iterator[str]:
     for test, result_word in tests:
         if not is_test(test):
             continue
-        state = _state_of_its_classic(progress, test) if result_word == results.OPEN else None
+        state = _state_of_its_classic(progress, record.scenario_of(test)) if result_word == results.OPEN else None
         is_postponed = test in record.unfinished_tests and not progress.is_complete
         if state is State.EXCEPTED:
             yield results.EXCEPTED
@@ -126,8 +126,8 @@ def _words_of_tests(record: Record) -> Iterator[str]:
             yield result_word
 
 
-def _state_of_its_classic(progress: Completeness, test: str) -> State | None:
-    ids = [classic.id for classic in CLASSICS if classic.is_in_preset(test)]
+def _state_of_its_classic(progress: Completeness, scenario: str) -> State | None:
+    ids = [classic.id for classic in CLASSICS if classic.is_in_preset(scenario)]
     return next((needed.state for needed in progress.of(Kind.TEST) if needed.id in ids), None)
 
 

@@ -11,7 +11,7 @@ from pytest_pveha.acceptance.proving.gaps import Lack, ProofGap
 from pytest_pveha.acceptance.proving.guest_needs import SEEN_IN_A_COPY
 from pytest_pveha.acceptance.proving.guest_obstacles import BootTiming
 from pytest_pveha.acceptance.proving.guests import Guest, guests_of
-from pytest_pveha.acceptance.proving.restores import restorable, restore_test
+from pytest_pveha.acceptance.proving.restores import restorable
 from pytest_pveha.acceptance.proving.shared_software import shared_software
 from pytest_pveha.acceptance.refusal_codes import CANNOT_BE_EMPTIED, TOO_COSTLY
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
@@ -315,7 +315,7 @@ def repetition(site: Evidence, result: Result) -> ProvingRun:
         return READINESS_RUN
     if model.standby is not None:  # the preset has all its drills
         return QUICK_RUN
-    if result.id == restore_test(target) and target in run.production:
+    if result.id == site.restore_test(target) and target in run.production:
         return ProvingRun(restore=target)
     return _repetition_of_fault(site, result)
 
@@ -328,7 +328,7 @@ def _repetition_of_fault(site: Evidence, result: Result) -> ProvingRun:
     target = target_of(result.id)
     run = result.run
     same_fault = ProvingRun(node=_node_to_repeat(site, result), production=_production_to_repeat(site, result))
-    is_in_preset = run.is_preset or any(test.is_in_preset(result.id) for test in classic.CLASSICS)
+    is_in_preset = run.is_preset or any(test.is_in_preset(result.scenario) for test in classic.CLASSICS)
     if is_in_preset and target in ("", "other-1"):  # the quick preset has only these targets
         return same_fault
     # a smaller scope might not have this target
@@ -382,5 +382,4 @@ def _found_no_victim(run: SourceRun) -> bool:
     """Return whether the run's power cut was free to choose its node when it began, and took none down."""
     if run.tested_nodes or run.spared:
         return False
-    asked = [classic.named_like(result.id) for result in run.results if result.had_its_turn]
-    return any(test is not None and test.id == "power-cut" for test in asked)
+    return any(result.had_its_turn and classic.POWER_CUT.is_shown_by(result.scenario) for result in run.results)

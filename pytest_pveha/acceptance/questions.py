@@ -4,21 +4,21 @@ from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.acceptance.rows import Question
+from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory.power import controls
+from pytest_pveha.judge.stand_ins import is_own
 from pytest_pveha.results.report import results
-from pytest_pveha.terms import words
+from pytest_pveha.terms import scenarios, words
 from pytest_pveha.terms.finding import Finding
-from pytest_pveha.terms.pytest_ids import is_named
 from pytest_pveha.terms.verdicts import Outcome
 
-_ORGANISATION: Final = "readiness/test_organisation.py::test_"
 _QUESTIONS: Final = (
-    ("fence-paths", "Fence command from each node", "fencing/test_fence_paths.py::test_every_node_reaches_every_bmc"),
-    ("fence-network", "Separate fencing network", f"{_ORGANISATION}fencing_network_is_apart"),
-    ("runbook", "Runbook known to the team", f"{_ORGANISATION}runbook_is_known"),
+    ("fence-paths", "Fence command from each node", scenarios.FENCE_PATHS),
+    ("fence-network", "Separate fencing network", "fence-network/check"),
+    ("runbook", "Runbook known to the team", "runbook/check"),
 )
-"""The id of each statement and of its check, its name on page one, and the test that answers it."""
+"""The id of each question and of its check, its name, and the part of a scenario that answers it."""
 
 
 def questions(site: Evidence) -> list[Question]:
@@ -26,32 +26,32 @@ def questions(site: Evidence) -> list[Question]:
     model = site.inventory.model
     answers = []
     has_bmcs = any(node.bmc for node in controls(model).values())
-    for key, name, test in _QUESTIONS:
+    for key, name, part in _QUESTIONS:
         if key == "runbook" or (has_bmcs and model.standby is None):
             unanswered = Question(key, name, results.OPEN, "A run with `-m readiness` answers this.")
-            answers.append(_answer(site, unanswered, test))
+            answers.append(_answer(site, unanswered, part))
         elif model.standby is None:
             answers.append(Question(key, name, results.NO_RESULT, "No node has a BMC."))
     return answers
 
 
-def _answer(site: Evidence, question: Question, test: str) -> Question:
+def _answer(site: Evidence, question: Question, part: str) -> Question:
     """Return the question with the answer of today's check, or else with that of its test."""
     check = next((check for check in site.present.checks if check.id == question.id), None)
     if check is None or not site.present.is_live:
-        return _answer_of_test(site, question, test)
+        return _answer_of_test(site, question, part)
     if check.findings:
         return _against(question, site.inventory.levels.of(check.findings)[0])
     return replace(question, word=results.PROVEN, note=words.sentence(f"Seen today: {check.saw}"))
 
 
-def _answer_of_test(site: Evidence, question: Question, test: str) -> Question:
-    """Return the question with that test's result, the unaccepted one if there are several; unchanged if none."""
+def _answer_of_test(site: Evidence, question: Question, part: str) -> Question:
+    """Return the question with the result of that part's test, if it has one. An unaccepted one comes first."""
     # a test that is waived or doesn't apply gives its reason instead
-    for name, excused in site.tests.left_out.items():
-        if is_named(test, name):
+    for excused in site.tests.left_out.values():
+        if excused.scenario == part:
             return replace(question, word=results.word(excused.outcome), note=words.as_sentence(excused.explanation))
-    counted = [result for result in site.tests.counted if is_named(test, result.id)]
+    counted = [result for result in site.tests.counted if result.scenario == part and not _is_hollow(result)]
     if not counted:
         return question
     result = min(counted, key=lambda result: result.is_accepted)
@@ -60,6 +60,12 @@ def _answer_of_test(site: Evidence, question: Question, test: str) -> Question:
     if result.findings:
         return _against(question, result.cause or result.findings[0])
     return replace(question, word=results.word(result.outcome), note=result.reason or result.title)
+
+
+def _is_hollow(result: Result) -> bool:
+    """Return whether a site's own test has passed without a claim of what its mark names."""
+    measures = scenarios.PARTS[result.scenario].measures
+    return result.is_accepted and is_own(result.id) and bool(measures) and not result.test.claims_of(*measures)
 
 
 def _against(question: Question, finding: Finding) -> Question:

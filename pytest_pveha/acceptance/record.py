@@ -17,12 +17,12 @@ from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.acceptance.warnings import warnings
 from pytest_pveha.acceptance.what_counts import ClassicResult, Evidence
-from pytest_pveha.judge.classic import CLASSICS, RESTORE, ClassicOutcome
+from pytest_pveha.judge.classic import CLASSICS, ClassicOutcome
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.results.report.results import caveat, reservations
 from pytest_pveha.results.report.values import ClassicTest
+from pytest_pveha.terms import scenarios
 from pytest_pveha.terms.completeness import Kind, State
-from pytest_pveha.terms.pytest_ids import is_named
 from pytest_pveha.terms.verdicts import Outcome
 from pytest_pveha.terms.words import clean
 
@@ -53,6 +53,7 @@ def combine(status: Status) -> Record:
         tickets=_tickets(used),
         consents=[_consent(run) for run in runs if run.has_disturbed and not run.watched],
         titles=_titles(site),
+        marks=site.scenarios,
         inventory_sha256=inventory.sha256,
         operator=model.evidence.operator,
         approver=model.evidence.approver,
@@ -135,7 +136,7 @@ def _older_times(site: Evidence, node: str) -> Iterator[rows.ProofRow]:
     """Yield the worst figure of the node's last turn in each classic test, if that passed and has gone stale."""
     on_node = [result for run in site.runs for result in run.results if node in result.targets]
     for classic in CLASSICS:
-        turns = [result for result in on_node if classic.is_shown_by(result.id)]
+        turns = [result for result in on_node if classic.is_shown_by(result.scenario)]
         last_turn = [result for result in turns if result.run is turns[-1].run]
         if last_turn and all(result.is_pass and site.why_stale(result) for result in last_turn):
             yield _proof_row(Kind.TEST, classic.id, worst_first(site, last_turn, classic.measures)[0])
@@ -216,12 +217,12 @@ def _classic(status: Status, result: ClassicResult) -> rows.ClassicRow:
         return rows.ClassicRow(**row, test_guests=False, checked="")
     checked = " ".join(source.test.content_checks[:1])
     shown_row = rows.ClassicRow(**row, test_guests=source.on_test_guests, checked=checked, **stamp(source.run))
-    return _with_backups(status.evidence, shown_row, result) if RESTORE in judged.classic.tests else shown_row
+    return _with_backups(status.evidence, shown_row, result) if judged.classic.id == "restore" else shown_row
 
 
 def _with_backups(site: Evidence, row: rows.ClassicRow, result: ClassicResult) -> rows.ClassicRow:
     """Return the restore's row with the oldest backup, and with a slower restore that a renewal didn't repeat."""
-    restores = [stale for stale in site.stale if is_named(RESTORE, stale.id) and not site.why_old(stale.run)]
+    restores = [stale for stale in site.stale if stale.scenario == scenarios.RESTORE and not site.why_old(stale.run)]
     slowest = _greatest("restore_time", [stale for stale in restores if stale.targets <= site.runs[-1].production])
     if slowest is None or row.claim is None or slowest.at_worst <= row.claim.at_worst:
         slowest = None

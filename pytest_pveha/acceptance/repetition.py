@@ -11,7 +11,6 @@ from pytest_pveha.acceptance.model import READY, Status
 from pytest_pveha.acceptance.node_turns import nodes_to_lose
 from pytest_pveha.acceptance.proving.gaps import NEED_DID_NOT_JOIN
 from pytest_pveha.acceptance.proving.guest_needs import SEEN_IN_A_COPY
-from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.proving_runs import (
     BACKUP_TRIAL,
     QUICK_RUN,
@@ -38,7 +37,6 @@ from pytest_pveha.terms.verdicts import Outcome, is_test
 from pytest_pveha.terms.watchdogs import WATCHDOG_TEST
 from pytest_pveha.terms.words import joined, scenario
 
-_ANY_RESTORE: Final = without_target(restore_test(""))
 _MOST_ABORTS: Final = 2 * TRIES
 """An aborted run is no try. But a job that a timeout ends in every window must not break the site for ever."""
 
@@ -179,7 +177,7 @@ def _with_due_targets(job: _Job, chosen: set[str], functions: Collection[str], l
     tests = set(chosen)
     for name, test in job.selected.items():
         function = without_target(name)
-        one_target_suffices = test in losses or function == _ANY_RESTORE
+        one_target_suffices = test in losses or function == job.site.restore_function
         is_covered = one_target_suffices and function in map(without_target, tests)
         if function in functions and not is_covered:
             tests.add(name)
@@ -340,11 +338,11 @@ class _Job:
 
         Returns an empty string if the test is no restore, or if several selected ones would do.
         """
-        if name != _ANY_RESTORE:
+        if name != self.site.restore_function:
             return ""
         classic = _classic_of(self.status, name)
         if classic is not None and classic.remedy and classic.proving_run:
-            wanted = restore_test(classic.proving_run.restore)
+            wanted = self.site.restore_test(classic.proving_run.restore)
             if wanted in self.selected:
                 return wanted
         selected = [test for test in self.selected if without_target(test) == name]
@@ -398,7 +396,7 @@ class _Job:
                 proving_run.node in self.reached
                 and sum(run.has_tried(proving_run.node) for run in self.site.tries) < TRIES
             )
-        if proving_run.restore and restore_test(proving_run.restore) in self.selected:
+        if proving_run.restore and self.site.restore_test(proving_run.restore) in self.selected:
             return True
         return not self.site.would_repeat(passed_in)
 
@@ -432,7 +430,7 @@ class _Job:
                 failures = [run for run in self.site.tries if _has_not_passed(run, step.id)]
                 text = f"{step.id} was {step.outcome} in run {step.run.id}."
                 is_given_up = len(failures) >= TRIES
-                restore = restore_test(repetition(self.site, step).restore)
+                restore = self.site.restore_test(repetition(self.site, step).restore)
                 if restore in self.selected:  # that repeats the backup trial, and takes no node down
                     yield _Reason(text, is_given_up, restore=restore)
                 else:
@@ -490,7 +488,7 @@ class _Job:
 
     def _restore(self, guest: AdvisedRequirement, sid: str) -> Iterator[_Reason]:
         """Yield the restore of ``sid`` for the guest if it is selected, or as given up after ``TRIES`` runs in vain."""
-        test = restore_test(sid)
+        test = self.site.restore_test(sid)
         if restores_in_vain(self.site, sid, of_newest_backup=guest.has_gap(*SEEN_IN_A_COPY)) >= TRIES:
             if without_target(test) in self._attempts:
                 text = f"The last {TRIES} restores of {guest.name} didn't prove it."
@@ -504,7 +502,7 @@ def _has_not_passed(run: SourceRun, step: str) -> bool:
 
 
 def _classic_of(status: AdvisedStatus, test: str) -> AdvisedRequirement | None:
-    ids = [classic.id for classic in CLASSICS if classic.is_in_preset(test)]
+    ids = [classic.id for classic in CLASSICS if classic.is_in_preset(status.evidence.scenario_of(test))]
     return next((classic for classic in status.of(Kind.TEST) if classic.id in ids), None)
 
 
@@ -520,7 +518,7 @@ def may_be_repaired(site: Evidence, guest: AdvisedRequirement) -> bool:
 def restores_in_vain(site: Evidence, sid: str, *, of_newest_backup: bool = False) -> int:
     """Return how many runs have tried to restore the guest since it, the cluster or the inventory last changed."""
     runs = [run for run in site.tries if not (of_newest_backup and site.is_backed_up_since(sid, run))]
-    return sum(restore_test(sid) in _attempted(run) and _saw_guest_as_now(site, run, sid) for run in runs)
+    return sum(site.restore_test(sid) in _attempted(run) and _saw_guest_as_now(site, run, sid) for run in runs)
 
 
 def _needs_no_run(classic: AdvisedRequirement) -> bool:

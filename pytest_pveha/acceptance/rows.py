@@ -18,6 +18,7 @@ from pytest_pveha.terms.completeness import Completeness, Kind
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.verdicts import Outcome
 
 FORMAT: Final = 1
@@ -359,6 +360,8 @@ class Record:
     tickets: Sequence[str]
     consents: Sequence[ConsentRow]
     titles: Mapping[str, str]
+    marks: Mapping[str, str] = field(default_factory=dict, metadata={"stored": False})
+    """Each test's id without its target → what its mark ``scenario`` names."""
     inventory_sha256: str
     operator: str | None
     approver: str | None
@@ -413,6 +416,9 @@ class Record:
     @property
     def forecasts(self) -> Sequence[GuestRecovery]:
         return [guest.forecast for guest in self.come_back.guests] if self.come_back else ()
+
+    def scenario_of(self, test: str) -> str:
+        return self.marks.get(without_target(test), "")
 
     def to_json(self) -> dict[str, Any]:
         content = _fields_as_json(self)

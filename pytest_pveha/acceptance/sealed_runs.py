@@ -13,7 +13,7 @@ from pytest_pveha.acceptance.changes import SiteState, Versions
 from pytest_pveha.acceptance.stored import FoundSite, Json, ListedTest, Setting, same_id, settings_of
 from pytest_pveha.judge import trials
 from pytest_pveha.judge.caveats import Caveat, caveats_of
-from pytest_pveha.judge.classic import lacks_its_fault, named_like
+from pytest_pveha.judge.classic import lacks_its_fault
 from pytest_pveha.judge.endings import DIRTY, ERROR, INTERRUPTED
 from pytest_pveha.judge.one_test import verdict_on
 from pytest_pveha.judge.outages import OUTAGE_MEASURES
@@ -188,6 +188,11 @@ class SourceRun:
         """Id without its target → title of every test that existed for this run, selected or not."""
         return {without_target(test.id): test.title for test in (*self.applicable, *self.not_applicable)}
 
+    @cached_property
+    def scenarios(self) -> dict[str, str]:
+        """Id without its target → what the test's mark ``scenario`` names."""
+        return {same_id(test): scenario for test, scenario in self.opened.scenarios.items()}
+
     def has_test(self, test: str) -> bool:
         """Return whether the test may still have existed. A file is listed if it couldn't be collected."""
         return without_target(test) in self.titles or file_of(test) in self.titles
@@ -300,9 +305,13 @@ class Result:
         return cls(run, same_id(test.id), Outcome.of(test.verdict), test)
 
     @classmethod
-    def implied(cls, run: SourceRun, test: str, outcome: Outcome, reason: str = "") -> Result:
+    def implied(cls, run: SourceRun, test: str, outcome: Outcome, reason: str = "", scenario: str = "") -> Result:
         """Return a result that verdict.json doesn't list."""
-        return cls.of(run, JudgedTest(test, verdict=outcome.value, reason=reason))
+        return cls.of(run, JudgedTest(test, verdict=outcome.value, reason=reason, scenario=scenario))
+
+    @property
+    def scenario(self) -> str:
+        return self.test.scenario
 
     @property
     def title(self) -> str:
@@ -314,8 +323,8 @@ class Result:
 
     @property
     def is_pass(self) -> bool:
-        """Whether it was accepted, and had the fault of the classic test whose name it has."""
-        return self.is_accepted and not (named_like(self.id) and lacks_its_fault(self.id, self.faults))
+        """Whether it was accepted, and had the fault of the classic test that its mark names."""
+        return self.is_accepted and not lacks_its_fault(self.test, self.faults)
 
     @property
     def has_a_slip(self) -> bool:
@@ -412,7 +421,8 @@ class Result:
         A built-in test changes nothing before its fault, so without one it merely hasn't run.
         """
         if self.test.without_fault and not is_own(self.id):
-            return Result.implied(self.run, self.id, Outcome.NOT_PROVEN, "the cluster needed a repair before its fault")
+            reason = "the cluster needed a repair before its fault"
+            return Result.implied(self.run, self.id, Outcome.NOT_PROVEN, reason, self.scenario)
         findings = [finding for finding in self.findings if finding.verdict != Outcome.DIRTY]
         # a test, and not a step such as ``return[pve1]``
         if "::" in self.id:

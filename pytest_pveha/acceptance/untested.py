@@ -10,16 +10,12 @@ from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.fault_kinds import fault_kind
 from pytest_pveha.terms.lists import abridged
-from pytest_pveha.terms.pytest_ids import is_named, without_target
+from pytest_pveha.terms.pytest_ids import without_target
+from pytest_pveha.terms.scenarios import PARTS
 from pytest_pveha.terms.verdicts import Outcome
 
-_COMBINED: Final = {
-    "combined/test_during_recovery.py": "a second failure during a recovery",
-    "nodes/test_maintenance.py::test_loss_while_another_node_is_off": "a failure while another node is off",
-    "quorum/test_pair_cut.py": "a cut between just two nodes",
-    "quorum/test_quorum_loss.py": "a loss of quorum on all nodes",
-}
-"""Tests whose kinds of fault don't say what they try."""
+_COMBINED: Final = ("power-cut/second-failure", "power-cut/while-off", "quorum/pair", "quorum/lost")
+"""Parts of scenarios whose kinds of fault don't say what they try."""
 _UNTRIED_CABLES: Final = (
     "The cables of bonds, if there are any.\nNo trial has shown that each member carries all guests' networks alone."
 )
@@ -35,10 +31,10 @@ def rows(record: Record) -> Iterator[list[str]]:
     faults_by_targets: dict[str, list[str]] = {}
     for row in record.never_proven:
         faults_by_targets.setdefault(_whom(record, row.targets), []).append(fault_kind(row.fault).title)
-    for path, fault in _COMBINED.items():
-        was_tested = any(is_named(path, row.id) for row in record.results)
-        if not was_tested and any(is_named(path, test.id) for test in record.never_tested):
-            faults_by_targets.setdefault("the cluster", []).append(fault)
+    for part in _COMBINED:
+        was_tested = any(record.scenario_of(row.id) == part for row in record.results)
+        if not was_tested and any(record.scenario_of(test.id) == part for test in record.never_tested):
+            faults_by_targets.setdefault("the cluster", []).append(PARTS[part].title)
     for targets, faults in faults_by_targets.items():
         yield [words.as_sentence(", ".join(faults)), targets]
     if record.untried_cables:

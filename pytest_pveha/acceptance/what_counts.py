@@ -10,7 +10,7 @@ contributing/record.md:
 * ``forecasts.py``: each guest's forecast
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
@@ -63,14 +63,24 @@ class Evidence(Objections, GuestForecasts):
             elif of_stale.tests:
                 classics.append(ClassicResult(of_stale, sources, Outcome.STALE, self.stale[sources[0]].text))
             else:
-                note = of_fresh.note or self.tests.why_never(of_fresh.classic.tests[0])
+                note = of_fresh.note or self.why_never(of_fresh.classic.parts[0])
                 classics.append(ClassicResult(of_fresh, sources, Outcome.of(of_fresh.verdict), note))
         return classics
 
     def _excused(self, fresh: Sequence[Result]) -> list[Result]:
         """Return the waived and inapplicable tests, unless their function has no result and a target still to test."""
         untested = set(map(without_target, self.tests.never)) - {without_target(result.id) for result in fresh}
-        return [result for name, result in self.tests.left_out.items() if without_target(name) not in untested]
+        # another test with the same mark doesn't excuse it either
+        open_parts = set(map(self.scenario_of, untested)) - {result.scenario for result in fresh}
+        excused = []
+        for name, result in self.tests.left_out.items():
+            if without_target(name) not in untested and result.scenario not in open_parts:
+                excused.append(result)
+        return excused
+
+    def shows(self, shown: classic.Classic) -> Callable[[str], bool]:
+        """Return a function that says whether the test with an id is meant to show that classic test."""
+        return lambda test: shown.is_shown_by(self.scenario_of(test))
 
     def _most_complete(self, result: Result) -> Result:
         """Prefer a pass that has shown more, such as a real power cut, to one that could only isolate its node."""

@@ -5,7 +5,6 @@ from typing import Final
 from pytest_pveha.acceptance.boots import has_boot
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.node_turns import node_turns
-from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.proving_runs import (
     TRIES,
     AdvisedStatus,
@@ -58,8 +57,8 @@ def due_tests(status: AdvisedStatus) -> frozenset[str]:
     sids = {proving_run.restore for proving_run in needed_runs(status, Kind.GUEST)} - {""}
     if not sids:  # otherwise one of those restores proves the classic test too
         sids = {proving_run.restore for proving_run in needed_runs(status, Kind.TEST)} - {""}
-    due = {restore_test(sid) for sid in sids if restores_in_vain(site, sid) < TRIES}
-    due |= {restore_test(guest.id) for guest in status.of(Kind.GUEST) if may_be_repaired(site, guest)}
+    due = {site.restore_test(sid) for sid in sids if restores_in_vain(site, sid) < TRIES}
+    due |= {site.restore_test(guest.id) for guest in status.of(Kind.GUEST) if may_be_repaired(site, guest)}
     for result in site.fresh:
         if result.outcome not in (Outcome.ACCEPTED, Outcome.NOT_PROVEN):
             due.add(result.id)

@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from pytest_pveha.event import play
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.inventory import grants
-from pytest_pveha.judge.classic import RESTORE
 from pytest_pveha.logbook.journal import of_kind
 from pytest_pveha.logbook.kinds import OutlookLine
 from pytest_pveha.observe.copies import RestoredCopy
@@ -18,6 +17,7 @@ from pytest_pveha.scenario.copy_groups.group import GroupTerms, boot_copies
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.played_events import Event, Happening
 from pytest_pveha.scenario.scenario import Scenario
+from pytest_pveha.terms import scenarios
 
 _GUESTS = "guests"
 
@@ -73,5 +73,6 @@ def _may_join(run: Run, sid: str) -> bool:
     """Return whether a copy of that guest may run beside another one that needs it."""
     inventory = run.declared
     is_production = sid in run.site.guests.sids and sid not in inventory.own_ids
-    is_waived = waiver_of(inventory, f"suites/{RESTORE}[{sid}]") is not None
+    restores = [test for test, scenario in run.asked.scenarios.items() if scenario == scenarios.RESTORE]
+    is_waived = any(waiver_of(inventory, f"{test}[{sid}]") for test in restores)
     return inventory.may_group_copies and is_production and grants(inventory, target=sid) and not is_waived

@@ -13,16 +13,17 @@ from pytest_pveha.observe.state.at_the_end import WhatDiffers
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.results.report.watched_update import result_of
 from pytest_pveha.run.current import OPEN_RUN, open_run
-from pytest_pveha.run.selection.acceptance import is_reset, is_update
+from pytest_pveha.run.selection.acceptance import is_own, is_reset, is_update
 from pytest_pveha.run.selection.suite_test import SuiteTest, suite_test
 from pytest_pveha.run.steering import Steering, without_scheduling
 from pytest_pveha.run.update import command_check
 from pytest_pveha.run.update.node_steps import NodeSteps
 from pytest_pveha.run.update.request import UpdateRequest
 from pytest_pveha.run.update.rollout import Rollout
-from pytest_pveha.run.update.turns import POWER_LOSS, Turns
+from pytest_pveha.run.update.turns import Turns
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.staging.moves import rebalancing
+from pytest_pveha.terms import scenarios
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.finding import carried_by
@@ -37,7 +38,7 @@ def _name_in_proof(test: SuiteTest) -> str | None:
     """Return how a node's row names that test; None if only the acceptance record needs it."""
     if is_reset(test):
         return "the reset by its watchdog"
-    return "the fence" if test.place.startswith(POWER_LOSS) else None
+    return "the fence" if test.scenario == scenarios.POWER_LOSS and not is_own(test) else None
 
 
 class UpdateSession(Steering):

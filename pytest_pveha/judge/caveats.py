@@ -6,8 +6,8 @@ from typing import Final
 
 from pytest_pveha.judge.records import TestFacts, strings
 from pytest_pveha.judge.stored_tests import JudgedTest
+from pytest_pveha.terms import scenarios
 from pytest_pveha.terms.come_back import NOTHING_UNDER_HA
-from pytest_pveha.terms.pytest_ids import function_of
 from pytest_pveha.terms.verdicts import COME_BACK, Outcome
 
 IN_PART: Final = Outcome.IN_PART.value
@@ -101,15 +101,14 @@ def caveats_of(test: JudgedTest) -> tuple[Caveat, ...]:
 
 def _unseen_parts(test: JudgedTest) -> Iterator[Caveat]:
     """Yield each part that the test promises but didn't see: recovery, writes, failback, power cut."""
-    name = function_of(test.id)
     if _is_unproven(test, "recovery_time"):
         yield Caveat.NO_RECOVERY
     # only tests of Ceph claim ``unserved``
     if test.claims_of("unserved") and _is_unproven(test, "write_stall"):
         yield Caveat.NO_WRITES
-    if name == "test_failback" and not any(claim.low for claim in test.claims_of("moves")):
+    if test.scenario == scenarios.FAILBACK and not any(claim.low for claim in test.claims_of("moves")):
         yield Caveat.NO_FAILBACK
-    if name == "test_power_loss_of_one_node" and "isolation" in test.means:
+    if test.scenario == scenarios.POWER_LOSS and "isolation" in test.means:
         yield Caveat.NO_POWER_CUT
 
 

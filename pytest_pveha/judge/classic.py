@@ -1,8 +1,4 @@
-"""The six classic tests: which suite tests show each, its main figure, and its result.
-
-The table names tests by their path below ``suites/``. They have no mark for this, because they must also be found in
-copies of released suites, and in released verdicts.
-"""
+"""The six classic tests: which parts of the scenarios show each, its main figure, and its result in the record."""
 
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
@@ -10,125 +6,102 @@ from typing import Final
 
 from pytest_pveha.judge.caveats import IN_PART, Caveat, caveats_of, in_words
 from pytest_pveha.judge.claims import BOOT_UNSEEN
+from pytest_pveha.judge.stand_ins import is_own
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
-from pytest_pveha.terms import verdicts
-from pytest_pveha.terms.pytest_ids import is_named
+from pytest_pveha.terms import scenarios, verdicts
 
 NOT_TESTED: Final = "not tested"
 NOT_PROVEN: Final = "not proven"
 NOT_APPLICABLE: Final = "not applicable"
 WARNING: Final = "warning"
-RESTORE: Final = "backup/test_restore.py::test_restored_beside_itself"
-WITHOUT_ITS_FAULT: Final = "a test of that name has passed without the fault; use the suites that pytest-pveha brings"
+WITHOUT_ITS_FAULT: Final = (
+    "a test of that scenario has passed without its fault; use the suites that pytest-pveha brings"
+)
 
-_POWER_CUTS: Final = ("power-cut", "mains-cut", "isolation")
-_MIGRATION: Final = "nodes/test_clean_reboot.py::test_guests_move_before_a_reboot"
-_REBUILD: Final = "storage/test_osd_failure.py::test_rebuild_starts"
+_MIGRATION: Final = "reboot/migration"
+_REBUILD: Final = "osd-failure/rebuild-starts"
 _OF_A_REBUILD: Final = ("rebuilt", "rebuild_time", "estimated_rebuild_time")
 """The measures that aren't proven if Ceph had nothing to copy."""
-_WITHOUT_DEVICE: Final = "quorum/test_partition.py::test_node_without_device_and_peer_stops"
+_WITHOUT_DEVICE: Final = "network-loss/without-device"
 """It applies wherever the even split does. Released versions don't have it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Classic:
-    """One of the six classic tests, and the suite tests that show it."""
+    """One of the six classic tests, and the parts of ``terms.scenarios`` that show it."""
 
     id: str
     name: str
-    tests: tuple[str, ...]
+    parts: tuple[str, ...]
     """Any of these shows it. The preset ``quick`` takes the first that applies to the site."""
     measures: tuple[str, ...]
     """The main figure is the first of these that was measured. Its claim has the objective."""
-    faults: tuple[str, ...]
-    """One of these must have taken effect. The name of a test proves nothing."""
     related: tuple[str, ...] = ()
-    """Tests of the same kind of fault. They can fail it, but can't show it."""
-    besides: tuple[str, ...] = ()
-    """Related tests that the preset takes too, because the result has a caveat without them."""
+    """Parts with the same kind of fault. They can fail it, but can't show it."""
+    companions: tuple[str, ...] = ()
+    """The related parts that the preset has too, because the result has a caveat without them."""
 
-    @property
-    def companions(self) -> list[str]:
-        """The related tests that the preset has too. The other related ones are given as whole files."""
-        return [path for path in (*self.related, *self.besides) if "::" in path]
-
-    def is_shown_by(self, test: str) -> bool:
-        return any(is_named(path, test) for path in self.tests)
+    def is_shown_by(self, scenario: str) -> bool:
+        return scenario in self.parts
 
     def ran_among(self, tests: Iterable[JudgedTest]) -> list[JudgedTest]:
         """Return those of the tests that show it or are related to it, and that have a result."""
-        return [test for test in _named((*self.tests, *self.related), tests) if _was_judged(test)]
+        return [test for test in _named((*self.parts, *self.related), tests) if _was_judged(test)]
 
     def worst_figure(self, tests: Sequence[JudgedTest]) -> Claim | None:
         """Return the worst figure of its main measure in these tests."""
-        return _worst_like(_main_claim(self, _named(self.tests, tests)), tests)
+        return _worst_like(_main_claim(self, _named(self.parts, tests)), tests)
 
-    def is_in_preset(self, test: str) -> bool:
-        return any(is_named(path, test) for path in (*self.tests, *self.companions))
+    def is_in_preset(self, scenario: str) -> bool:
+        return scenario in (*self.parts, *self.companions)
 
 
+POWER_CUT: Final = Classic("power-cut", "Power cut", (scenarios.POWER_LOSS,), ("recovery_time",), ("power-cut/mains",))
 CLASSICS: Final = (
     Classic(
         "reboot",
         "Clean reboot and migration",
-        ("nodes/test_clean_reboot.py::test_clean_reboot",),
+        ("reboot/clean",),
         ("downtime", "time_after_return"),
-        ("clean-reboot",),
-        (_MIGRATION,),
+        related=(_MIGRATION,),
+        companions=(_MIGRATION,),
     ),
-    Classic(
-        "power-cut",
-        "Power cut",
-        ("nodes/test_power_loss.py::test_power_loss_of_one_node",),
-        ("recovery_time",),
-        _POWER_CUTS,
-        ("nodes/test_physical_power_cut.py",),
-    ),
+    POWER_CUT,
     Classic(
         "network-loss",
         "Network loss",
-        (
-            "quorum/test_partition.py::test_minority_stops_before_majority_starts",
-            _WITHOUT_DEVICE,
-            "quorum/test_partition.py::test_even_split_has_one_winner",
-        ),
+        ("network-loss/minority", _WITHOUT_DEVICE, "network-loss/even-split"),
         ("recovery_time", "both_quorate"),
-        ("partition",),
-        ("quorum/test_partition.py", "quorum/test_link_loss.py", "quorum/test_bond_member.py"),
+        related=("network-loss/other-cut", "network-loss/link", "network-loss/bond"),
     ),
     Classic(
         "osd-failure",
         "Ceph OSD failure",
-        ("storage/test_osd_failure.py::test_killed_osd_comes_back",),
+        ("osd-failure/killed",),
         ("write_stall", "unserved"),
-        ("osd-killed",),
-        ("storage/test_osd_failure.py",),
-        besides=(_REBUILD,),
+        related=(_REBUILD, "osd-failure/rebuilt"),
+        companions=(_REBUILD,),
     ),
     Classic(
-        "restore",
-        "Restore from backup",
-        (RESTORE,),
-        ("restore_time",),
-        ("guest-restored",),
-        ("backup/test_restore.py",),
+        "restore", "Restore from backup", (scenarios.RESTORE,), ("restore_time",), ("restore/live", "restore/tier")
     ),
-    Classic(
-        "failback", "Failover and failback", ("nodes/test_failback.py::test_failback",), ("recovery_time",), _POWER_CUTS
-    ),
+    Classic("failback", "Failover and failback", (scenarios.FAILBACK,), ("recovery_time",)),
 )
-POWER_CUT: Final = CLASSICS[1]
 
 
-def named_like(test: str) -> Classic | None:
-    """Return the classic test that a test with this id is meant to show."""
-    return next((classic for classic in CLASSICS if classic.is_shown_by(test)), None)
+def classic_of(scenario: str) -> Classic | None:
+    """Return the classic test that a test with this mark is meant to show."""
+    return next((classic for classic in CLASSICS if classic.is_shown_by(scenario)), None)
 
 
-def lacks_its_fault(test: str, faults: Collection[str]) -> bool:
-    """Return whether a test has the name of a classic one, and that one's fault isn't among these."""
-    classic = named_like(test)
-    return classic is not None and set(classic.faults).isdisjoint(faults)
+def lacks_its_fault(test: JudgedTest, faults: Collection[str]) -> bool:
+    """Return whether the test is marked as a part of a classic test, and that part's fault isn't among these.
+
+    One of our companions may pass without a fault, if it finds nothing to do. Its claims then say so.
+    """
+    shows = classic_of(test.scenario) is not None
+    accompanies = is_own(test.id) and any(test.scenario in classic.companions for classic in CLASSICS)
+    return (shows or accompanies) and set(scenarios.PARTS[test.scenario].faults).isdisjoint(faults)
 
 
 @dataclass(frozen=True, slots=True)
@@ -214,7 +187,7 @@ def _result(classic: Classic, tests: Sequence[JudgedTest]) -> ClassicOutcome:
 
     The main tests are those of its own that count. If none counts, related tests that passed are left out.
     """
-    own_tests = _named(classic.tests, tests)
+    own_tests = _named(classic.parts, tests)
     main_tests = _main_tests(classic, own_tests)
     related = [test for test in _named(classic.related, tests) if test not in own_tests and _was_judged(test)]
     # the forecast for the production guests is about a power cut too
@@ -246,8 +219,8 @@ def _about_its_fault(test: JudgedTest) -> str:
 def _main_tests(classic: Classic, own: Sequence[JudgedTest]) -> list[JudgedTest]:
     """Return the tests that show the classic test. If one of its alternatives ran, the others are left out."""
     judged = [test for test in own if _was_judged(test)]
-    paths_that_ran = [path for path in classic.tests if _named([path], judged)]
-    candidates = _named(paths_that_ran or classic.tests, own)
+    parts_that_ran = [part for part in classic.parts if _named([part], judged)]
+    candidates = _named(parts_that_ran or classic.parts, own)
     return [test for test in candidates if test.counts]
 
 
@@ -256,7 +229,7 @@ def _left_out(classic: Classic, own: Sequence[JudgedTest]) -> ClassicOutcome:
     if waived := [test for test in own if test.verdict == "waived"]:
         return ClassicOutcome(classic, "waived", note=waived[0].reason)
     # not applicable only if the run says so of each alternative test; released versions lack ``_WITHOUT_DEVICE``
-    if all(_named([path], own) for path in classic.tests if path != _WITHOUT_DEVICE):
+    if all(_named([part], own) for part in classic.parts if part != _WITHOUT_DEVICE):
         return ClassicOutcome(classic, NOT_APPLICABLE, note=own[0].reason)
     return ClassicOutcome(classic, NOT_TESTED)
 
@@ -271,7 +244,7 @@ def _caveats(classic: Classic, counted: Sequence[JudgedTest], own_tests: Sequenc
     if _MIGRATION in classic.related and not _named([_MIGRATION], counted):
         return (Caveat.NO_MIGRATION,)
     of_first_test = next(filter(None, map(caveats_of, counted)), ())
-    if _REBUILD in classic.besides and not any(_saw_a_rebuild(test) for test in counted):
+    if _REBUILD in classic.companions and not any(_saw_a_rebuild(test) for test in counted):
         return (*of_first_test, Caveat.NO_REBUILD)
     return of_first_test
 
@@ -289,9 +262,9 @@ def _main_claim(classic: Classic, tests: Sequence[JudgedTest]) -> Claim | None:
     return None
 
 
-def _named(paths: Sequence[str], tests: Iterable[JudgedTest]) -> list[JudgedTest]:
-    """Return the tests that belong to one of these paths below ``suites/``."""
-    return [test for test in tests if any(is_named(path, test.id) for path in paths)]
+def _named(parts: Sequence[str], tests: Iterable[JudgedTest]) -> list[JudgedTest]:
+    """Return the tests that are marked as one of these parts."""
+    return [test for test in tests if test.scenario in parts]
 
 
 def _was_judged(test: JudgedTest) -> bool:

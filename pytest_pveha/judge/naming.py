@@ -4,10 +4,11 @@ import re
 from typing import Final
 
 from pytest_pveha.judge import classic
+from pytest_pveha.judge.stand_ins import is_own
 from pytest_pveha.judge.stored_tests import Claim
-from pytest_pveha.terms import words
+from pytest_pveha.terms import scenarios, words
 from pytest_pveha.terms.durations import limit
-from pytest_pveha.terms.pytest_ids import target_of, without_target
+from pytest_pveha.terms.pytest_ids import function_of, target_of, without_target
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE, is_test
 
 _STEPS: Final = {
@@ -18,12 +19,24 @@ _STEPS: Final = {
     "evacuation": "moving production off {node}",
     "return": "moving production back to {node}",
 }
+_NAMED_AS_A_CLASSIC: Final = {
+    "test_clean_reboot": "reboot/clean",
+    "test_power_loss_of_one_node": scenarios.POWER_LOSS,
+    "test_minority_stops_before_majority_starts": "network-loss/minority",
+    "test_node_without_device_and_peer_stops": "network-loss/without-device",
+    "test_even_split_has_one_winner": "network-loss/even-split",
+    "test_killed_osd_comes_back": "osd-failure/killed",
+    "test_restored_beside_itself": scenarios.RESTORE,
+    "test_failback": scenarios.FAILBACK,
+}
+"""For the wording alone, because waivers and reasons name a test only by its id."""
 _ROLES: Final = {"crm-master": "CRM master", r"others?-1\b": "", r"others?-\d+": "another node", r"^all(-\d+)?$": ""}
 
 
 def name(entry: str) -> str:
     """Return what page one calls a test or a step."""
-    if shown := classic.named_like(entry):
+    shown = classic.classic_of(_NAMED_AS_A_CLASSIC.get(function_of(entry), ""))
+    if shown and is_test(entry) and not is_own(entry):
         return shown.name
     if is_test(entry):
         return "a readiness check" if words.is_readiness_check(entry) else words.scenario(entry)

@@ -261,6 +261,8 @@ class JudgedTest(Shape):
     """Whether it restored only VMs without a guest agent, whose data no check can read."""
     takeovers: Omitted[Sequence[AnyObject[TakeoverTurn]]] = ()
     forecasts: Omitted[Sequence[FaultForecast]] = ()
+    scenario: Omitted[str] = ""
+    """What its mark ``scenario`` names, such as ``watchdog/killed``."""
 
     @property
     def counts(self) -> bool:

@@ -46,11 +46,12 @@ from pytest_pveha.judge.time_spent import spent
 from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.kinds import Draw, RecordedApproval, SnapshotLine
 from pytest_pveha.logbook.rules import UNNUMBERED
-from pytest_pveha.terms import verdicts
+from pytest_pveha.terms import scenarios, verdicts
 from pytest_pveha.terms.finding import Finding, in_words
 from pytest_pveha.terms.found_guests import guest_changes
 from pytest_pveha.terms.left_out import RESET_NOT_GRANTED, RULED_OUT
 from pytest_pveha.terms.levels import Levels
+from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.updates import WATCH
 from pytest_pveha.terms.verdicts import ALERTS, GATE, RUN, UNCOUNTED
 
@@ -90,7 +91,7 @@ def judge_facts(facts: RunFacts) -> Verdict:
     levels = Levels.from_json(opened.levels)
 
     gate = judge_gate(facts, levels)
-    tests = _judge_tests(facts, gate, levels)
+    tests = [_with_scenario(test, facts) for test in _judge_tests(facts, gate, levels)]
     alerts = alerted(facts, levels)
     if alerts is not None and (findings := alert_findings(alerts)):
         tests.append(verdict_on(ALERTS, QUESTION, findings, f"with a warning: {in_words(findings)}"))
@@ -141,9 +142,21 @@ def judge_one_test(lines: Sequence[Line], test_id: str) -> JudgedTest | None:
     facts = gather(lines)
     levels = Levels.from_json(facts.opened.levels)
     if test_id in facts.tests:
-        return judged(facts.tests[test_id], facts.opened.rules or UNNUMBERED, levels, production.own(facts))
+        test = judged(facts.tests[test_id], facts.opened.rules or UNNUMBERED, levels, production.own(facts))
+        return _with_scenario(test, facts)
     tests = _judge_tests(facts, judge_gate(facts, levels), levels)
-    return next((test for test in tests if test.id == test_id), None)
+    return next((_with_scenario(test, facts) for test in tests if test.id == test_id), None)
+
+
+def _with_scenario(test: JudgedTest, facts: RunFacts) -> JudgedTest:
+    """Return the test with what its mark names. One that passed without asking its part's check isn't that part."""
+    name = facts.opened.scenarios.get(without_target(test.id), "")
+    part = scenarios.PARTS.get(name)
+    if part and part.check and test.is_accepted and test.id in facts.tests:
+        asked = {audit.audit for audit in facts.tests[test.id].audits}
+        if part.check not in asked:
+            name = scenarios.scenario_of(name)
+    return replace(test, scenario=name)
 
 
 def _worst_verdict(tests: Sequence[JudgedTest], run_findings: Sequence[Finding]) -> str:

@@ -1,5 +1,6 @@
 """What a run was asked to prove."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -121,6 +122,8 @@ class Plan:
     """Tests that only look and were not selected. A run without them is still whole, but leaves questions open."""
     not_granted: list[dict[str, Any]] = field(default_factory=list)
     """Tests that need a consent of their own, and don't have it. A run without them is still whole, too."""
+    scenarios: Mapping[str, str] = field(default_factory=dict)
+    """Each test's id without its target → what its mark ``scenario`` names."""
     wanted: list[dict[str, Any]] = field(default_factory=list)
     """What there is to prove: by which fault, in which role, of which node or guest."""
     history: History = field(default_factory=History)

@@ -73,6 +73,7 @@ def opening_line(
         waived=ListedTest.each(plan.waived),
         unprovable=ListedTest.each(plan.unprovable),
         not_asked=ListedTest.each([*plan.not_asked, *plan.not_granted]),
+        scenarios=plan.scenarios,
         without_turn=plan.staging.without_turn,
         bonded_nodes=plan.staging.bonded_nodes,
         objectives=as_json(inventory),

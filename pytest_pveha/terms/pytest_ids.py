@@ -31,10 +31,3 @@ def without_file(test_id: str) -> str:
     """Return ``test_hang[pve1]``."""
     brackets = test_id.removeprefix(without_target(test_id))
     return function_of(test_id) + brackets
-
-
-def is_named(path: str, test: str) -> bool:
-    """Return whether a test's id belongs to that path below ``suites/``, wherever that folder is."""
-    file, _, name = without_target(test).partition("::")
-    wanted, _, only = path.partition("::")
-    return f"/{file}".endswith(f"/suites/{wanted}") and only in ("", name)

@@ -35,6 +35,7 @@ def restore_beside_itself(guest, copy_of, run, objectives):
     run.claim(backup_age([guest]), at_most=objectives.restore_rpo)
 
 
+@pytest.mark.scenario("restore/guest")
 @pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
 @pytest.mark.needs(restore=True, target="sign-of-life")
 def test_restored_beside_itself(protected, copy_of, run, objectives):
@@ -42,6 +43,7 @@ def test_restored_beside_itself(protected, copy_of, run, objectives):
     restore_beside_itself(protected, copy_of, run, objectives)
 
 
+@pytest.mark.scenario("restore/live")
 @pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
 @pytest.mark.needs(live_restore=True, target=("vm", "agent"))
 def test_live_restored_beside_itself(protected, guests, faults, run, objectives):
@@ -62,6 +64,7 @@ def test_live_restored_beside_itself(protected, guests, faults, run, objectives)
     run.claim(backup_age([vm]), at_most=objectives.restore_rpo)
 
 
+@pytest.mark.scenario("restore/tier")
 @pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",))
 @pytest.mark.needs(whole_tiers=True)
 def test_whole_tier_restored(whole_tier, copy_of, run, objectives):

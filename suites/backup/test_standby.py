@@ -14,6 +14,7 @@ BLAST = (
 )
 
 
+@pytest.mark.scenario("second-site/standby")
 @pytest.mark.destructive(blast=BLAST, expected="3 min", breaks=("guest-restored",), may=("closed-network",))
 @pytest.mark.needs(standby=True)
 def test_tier_taken_over(standby_drill, nodes, operator, run, objectives):

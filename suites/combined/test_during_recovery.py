@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import answer_slowdown, downtime, guest_state, ha
 
 
+@pytest.mark.scenario("power-cut/second-failure")
 @pytest.mark.destructive(
     blast="one node and its guests, and one more guest",
     expected="7 min 30 s",
@@ -32,6 +33,7 @@ def test_a_guest_dies_meanwhile(victim, residents, nodes, guests, faults, run, o
     run.claim(answer_slowdown(guests), at_most=objectives.slowdown)
 
 
+@pytest.mark.scenario("power-cut/second-failure")
 @pytest.mark.destructive(blast="two nodes and their guests", expected="14 min", breaks=("power-cut",), combined=True)
 @pytest.mark.roles("other")
 @pytest.mark.needs(losses=2)

@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import broken_paths, collateral_resets, fence_path_time, ha, wrong_machines
 
 
+@pytest.mark.scenario("fence-command/paths")
 @pytest.mark.readiness
 @pytest.mark.needs(nodes=2, any_bmc=True, proxmox=False)
 def test_every_node_reaches_every_bmc(nodes, run, objectives):
@@ -17,6 +18,7 @@ def test_every_node_reaches_every_bmc(nodes, run, objectives):
     run.claim(wrong_machines(fenced), none=True)
 
 
+@pytest.mark.scenario("fence-command/power")
 @pytest.mark.destructive(blast="one node and its guests", expected="6 min", breaks=("power-cut-by-peer",))
 @pytest.mark.roles("each")
 @pytest.mark.needs(losses=1, proxmox=False)

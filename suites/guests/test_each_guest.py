@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import downtime, guest_state, ha, lost_writes, recovery_in_turn, recovery_time, write_stall
 
 
+@pytest.mark.scenario("each-guest/killed")
 @pytest.mark.destructive(blast="one guest", expected="45 s", breaks=("guest-killed",))
 def test_killed(guest, home, faults, run, objectives):
     """When a guest's process is killed, HA restarts it on the same node, and it responds again within its RTO."""
@@ -18,6 +19,7 @@ def test_killed(guest, home, faults, run, objectives):
     run.claim(lost_writes([guest]), none=True)
 
 
+@pytest.mark.scenario("each-guest/migrated")
 @pytest.mark.destructive(blast="one guest", expected="1 min 30 s", breaks=("guest-moved",))
 @pytest.mark.needs(nodes=2, target="other-nodes")
 def test_migrated_there_and_back(guest, home, guests, faults, run, objectives):
@@ -36,6 +38,7 @@ def test_migrated_there_and_back(guest, home, guests, faults, run, objectives):
     run.claim(write_stall([guest]), at_most=objectives.write_stall)
 
 
+@pytest.mark.scenario("each-guest/relocated")
 @pytest.mark.destructive(blast="one guest", expected="1 min 40 s", breaks=("guest-moved",))
 @pytest.mark.needs(nodes=2, target="other-node")
 def test_relocated(guest, home, guests, faults, run, objectives):
@@ -52,6 +55,7 @@ def test_relocated(guest, home, guests, faults, run, objectives):
     run.claim(lost_writes([guest]), none=True)
 
 
+@pytest.mark.scenario("each-guest/network")
 @pytest.mark.destructive(blast="one guest's network", expected="1 min", breaks=("bridge-down",))
 def test_without_its_network(guest, home, faults, run):
     """HA does nothing for a guest that loses its network, as it only watches processes: somebody has to act."""
@@ -64,6 +68,7 @@ def test_without_its_network(guest, home, faults, run):
     run.claim(downtime([guest]), at_least=35)
 
 
+@pytest.mark.scenario("power-cut")
 @pytest.mark.destructive(blast="the node with the most guests", expected="20 min", breaks=("power-cut",))
 @pytest.mark.roles("fullest")
 @pytest.mark.needs(losses=1)

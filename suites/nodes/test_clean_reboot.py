@@ -25,6 +25,7 @@ def clean_reboot(victim, policy, nodes, guests, faults, run):
     run.expect(ha.answering(guests))
 
 
+@pytest.mark.scenario("reboot/clean")
 @pytest.mark.roles("other", "crm-master")
 @pytest.mark.needs(losses=1)
 def test_clean_reboot(victim, residents, policy, clean_reboot, guests, run, objectives):
@@ -34,6 +35,7 @@ def test_clean_reboot(victim, residents, policy, clean_reboot, guests, run, obje
     run.claim(write_stall(guests), at_most=objectives.write_stall)
 
 
+@pytest.mark.scenario("reboot")
 @pytest.mark.destructive(blast="one node and its guests", expected="7 min", breaks=("clean-power-off",))
 @pytest.mark.roles("other")
 @pytest.mark.needs(losses=1)
@@ -56,6 +58,7 @@ def test_clean_power_off(victim, residents, policy, nodes, guests, faults, run, 
     run.claim(write_stall(guests), at_most=objectives.write_stall)
 
 
+@pytest.mark.scenario("reboot/migration")
 @pytest.mark.roles("other")
 @pytest.mark.needs(losses=1, target="guests-to-migrate")
 def test_guests_move_before_a_reboot(victim, residents, policy, clean_reboot, guests, run, objectives):

@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import misplaced, moves, parted, recovery_time, unmet
 
 
+@pytest.mark.scenario("failback/one-node")
 @pytest.mark.roles("other", "crm-master")
 @pytest.mark.needs(losses=1)
 def test_failback(victim, residents, homes, power_loss, guests, run, objectives):

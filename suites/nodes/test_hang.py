@@ -14,6 +14,7 @@ from pytest_pveha.api import (
 )
 
 
+@pytest.mark.scenario("watchdog")
 @pytest.mark.destructive(blast="one node and its guests", expected="6 min", breaks=("daemons-frozen",))
 @pytest.mark.roles("other")
 @pytest.mark.needs(losses=1)

@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import collateral_resets, fences, ha, write_stall
 
 
+@pytest.mark.scenario("power-cut")
 @pytest.mark.destructive(blast="one node without HA guests", expected="6 min", breaks=("power-cut",))
 @pytest.mark.needs(losses=1, guests=1, target=("no-ha-guests", "power-control"))
 def test_idle_node_is_lost(node, nodes, guests, faults, run, objectives):

@@ -14,6 +14,7 @@ from pytest_pveha.api import (
 )
 
 
+@pytest.mark.scenario("power-cut")
 @pytest.mark.destructive(blast="one node and its guests", expected="8 min", breaks=("kernel-crash",))
 @pytest.mark.roles("other")
 @pytest.mark.needs(losses=1)

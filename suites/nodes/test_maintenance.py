@@ -24,6 +24,7 @@ LASTS = {True: "1 min", False: "2 min"}
 (pve-ha-manager before 5.1.2, Env/PVE2.pm)."""
 
 
+@pytest.mark.scenario("reboot")
 @pytest.mark.destructive(blast="one node's guests move", expected="3 min", breaks=("maintenance",))
 @pytest.mark.roles("other", "crm-master")
 @pytest.mark.needs(losses=1)
@@ -51,6 +52,7 @@ def test_maintenance_on_and_off(victim, residents, homes, cluster, nodes, guests
     run.claim(moves(guests), at_most=1)
 
 
+@pytest.mark.scenario("power-cut/while-off")
 @pytest.mark.destructive(
     blast="two nodes and their guests", expected="13 min", breaks=("maintenance", "clean-power-off", "power-cut")
 )

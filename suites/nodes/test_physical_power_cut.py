@@ -15,6 +15,7 @@ from pytest_pveha.api import (
 )
 
 
+@pytest.mark.scenario("power-cut/mains")
 @pytest.mark.destructive(blast="one node and its guests", expected="7 min 30 s", breaks=("mains-cut", "cord-pulled"))
 @pytest.mark.roles("other", "crm-master")
 @pytest.mark.needs(losses=1, mains=True)

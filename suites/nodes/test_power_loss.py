@@ -52,6 +52,7 @@ def power_loss(victim, lost, homes, nodes, guests, faults, run, repeated) -> Pow
     return loss
 
 
+@pytest.mark.scenario("power-cut/one-node")
 @pytest.mark.roles("other", "crm-master")
 @pytest.mark.needs(losses=1)
 def test_power_loss_of_one_node(victim, residents, power_loss, guests, run, objectives):

@@ -8,6 +8,7 @@ AS_THE_MULTIPLEXER = pytest.mark.repeats("test_killed_daemon_resets_its_node[{vi
 RESET_WITHIN = {"watchdog-mux": ha_timers.WATCHDOG_RESETS, "pve-ha-lrm": ha_timers.WATCHDOG_GIVEN_UP}
 
 
+@pytest.mark.scenario("watchdog/killed")
 @pytest.mark.destructive(blast="one node and its guests", expected="6 min", breaks=("daemon-killed",))
 @pytest.mark.roles("each")
 @pytest.mark.needs(losses=1)
@@ -28,6 +29,7 @@ def test_killed_daemon_resets_its_node(victim, daemon, residents, nodes, guests,
     run.claim(half_alive(residents, victim), none=True)
 
 
+@pytest.mark.scenario("watchdog/starved")
 @pytest.mark.destructive(blast="one node and its guests", expected="6 min 30 s", breaks=("daemons-frozen",))
 @pytest.mark.roles("each")
 @pytest.mark.needs(losses=1)

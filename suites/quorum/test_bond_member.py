@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import downtime, fences, ha, membership_changes, quorum, quorum_losses
 
 
+@pytest.mark.scenario("network-loss/bond")
 @pytest.mark.destructive(blast="nothing: the bond's others carry on", expected="1 min 30 s", breaks="bond-member-loss")
 @pytest.mark.roles("other", "crm-master")
 @pytest.mark.needs(target="bond")

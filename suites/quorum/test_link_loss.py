@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import downtime, fences, ha, membership_changes, quorum, quorum_losses
 
 
+@pytest.mark.scenario("network-loss/link")
 @pytest.mark.destructive(blast="nothing", expected="1 min 20 s", breaks=("link-loss",))
 @pytest.mark.needs(second_link=True, proxmox=False, target="links-apart")
 def test_loss_of_a_link_everywhere(link, nodes, guests, faults, run):
@@ -23,6 +24,7 @@ def test_loss_of_a_link_everywhere(link, nodes, guests, faults, run):
     run.claim(downtime(guests), at_most=5)
 
 
+@pytest.mark.scenario("network-loss/link")
 @pytest.mark.destructive(blast="nothing", expected="50 s", breaks=("link-loss",))
 @pytest.mark.needs(second_link=True, proxmox=False, target="links-apart")
 def test_loss_of_a_link_of_one_node(link, node, nodes, guests, faults, run):

@@ -16,6 +16,7 @@ from pytest_pveha.api import (
 )
 
 
+@pytest.mark.scenario("quorum/pair")
 @pytest.mark.destructive(blast="quorum, for some seconds", expected="1 min 40 s", breaks=("partition",))
 @pytest.mark.needs(nodes=3, target="harmless-loss-of-quorum")
 def test_short_cut_between_two_nodes(nodes, guests, ring, faults, run):
@@ -36,6 +37,7 @@ def test_short_cut_between_two_nodes(nodes, guests, ring, faults, run):
     run.claim(collateral_resets(), none=True)
 
 
+@pytest.mark.scenario("quorum/pair")
 @pytest.mark.destructive(blast="nothing", expected="1 min 40 s", breaks=("partition",))
 @pytest.mark.needs(nodes=4, target="harmless-loss-of-quorum")
 def test_cut_that_the_token_does_not_need(nodes, guests, ring, faults, run):
@@ -56,6 +58,7 @@ def test_cut_that_the_token_does_not_need(nodes, guests, ring, faults, run):
     run.claim(collateral_resets(), none=True)
 
 
+@pytest.mark.scenario("quorum/pair")
 @pytest.mark.destructive(blast="all nodes and guests", expected="7 min 30 s", breaks=("partition",), site_reset=True)
 @pytest.mark.needs(nodes=3)
 def test_long_cut_between_two_nodes(pair, nodes, guests, faults, run, objectives):

@@ -24,6 +24,7 @@ from pytest_pveha.api import (
 )
 
 
+@pytest.mark.scenario("network-loss/minority")
 @pytest.mark.destructive(blast="the nodes cut off and their guests", expected="6 min", breaks=("partition",))
 @pytest.mark.needs(nodes=3, target="ha-guests")
 def test_minority_stops_before_majority_starts(minority, nodes, guests, ring, faults, run, objectives):
@@ -59,6 +60,7 @@ def test_minority_stops_before_majority_starts(minority, nodes, guests, ring, fa
     run.claim(collateral_resets(*stranded.resetting(nodes)), none=True)
 
 
+@pytest.mark.scenario("network-loss/without-device")
 @pytest.mark.destructive(blast="one node and its guests", expected="7 min", breaks=("qdevice-cut", "partition"))
 @pytest.mark.roles("other")
 @pytest.mark.needs(quorum_device=True, even=True, losses=1, target="ha-guests")
@@ -98,6 +100,7 @@ def test_node_without_device_and_peer_stops(victim, nodes, guests, ring, faults,
     run.claim(collateral_resets(victim), none=True)
 
 
+@pytest.mark.scenario("network-loss/other-cut")
 @pytest.mark.destructive(blast="nothing: the nodes cut off run no HA guest", expected="8 min", breaks=("partition",))
 @pytest.mark.needs(nodes=3)
 def test_idle_minority_is_left_alone(idle, nodes, guests, ring, faults, run):
@@ -123,6 +126,7 @@ def test_idle_minority_is_left_alone(idle, nodes, guests, ring, faults, run):
     run.claim(collateral_resets(), none=True)
 
 
+@pytest.mark.scenario("network-loss/other-cut")
 @pytest.mark.destructive(blast="the nodes cut off, for some seconds", expected="1 min", breaks=("partition",))
 @pytest.mark.needs(nodes=3, proxmox=False, target="harmless-cut")
 def test_short_cut_resets_nobody(minority, nodes, guests, ring, faults, run):
@@ -142,6 +146,7 @@ def test_short_cut_resets_nobody(minority, nodes, guests, ring, faults, run):
     run.claim(collateral_resets(), none=True)
 
 
+@pytest.mark.scenario("network-loss/other-cut")
 @pytest.mark.destructive(blast="the nodes cut off, for some seconds", expected="40 s", breaks=("partition",))
 @pytest.mark.roles("other")
 @pytest.mark.needs(nodes=3, proxmox=False, target="harmless-cut")
@@ -164,6 +169,7 @@ def test_one_way_cut_is_a_cut(minority, direction, nodes, guests, ring, faults, 
     run.claim(collateral_resets(), none=True)
 
 
+@pytest.mark.scenario("network-loss/even-split")
 @pytest.mark.destructive(blast="one half of the nodes and their guests", expected="6 min", breaks=("partition",))
 @pytest.mark.needs(quorum_device=True, even=True)
 def test_even_split_has_one_winner(nodes, guests, ring, faults, run):

@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import downtime, fences, ha, membership_changes, quorum, quorum_losses
 
 
+@pytest.mark.scenario("quorum-device/loss")
 @pytest.mark.destructive(blast="the quorum device's votes", expected="2 min", breaks=("qdevice-loss",))
 @pytest.mark.needs(quorum_device=True, proxmox=False)
 def test_cluster_spares_the_quorum_device(nodes, guests, faults, run):

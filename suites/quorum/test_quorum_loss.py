@@ -23,6 +23,7 @@ from pytest_pveha.api import (
 )
 
 
+@pytest.mark.scenario("quorum/lost")
 @pytest.mark.destructive(blast="quorum, for some seconds", expected="1 min 30 s", breaks=("partition",))
 @pytest.mark.needs(nodes=3, target="harmless-loss-of-quorum")
 def test_short_loss_of_quorum_resets_nobody(nodes, guests, ring, faults, run):
@@ -43,6 +44,7 @@ def test_short_loss_of_quorum_resets_nobody(nodes, guests, ring, faults, run):
     run.claim(collateral_resets(), none=True)
 
 
+@pytest.mark.scenario("quorum/lost")
 @pytest.mark.destructive(blast="all nodes and guests", expected="9 min", breaks=("partition",), site_reset=True)
 @pytest.mark.needs(nodes=3)
 def test_long_loss_of_quorum_resets_the_site(nodes, guests, ring, faults, run, objectives):

@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import fences, membership_changes, nic_load, resent_messages, token_wait, worst_latency
 
 
+@pytest.mark.scenario("latency")
 @pytest.mark.destructive(blast="the network's bandwidth", expected="35 s", breaks=("saturation",))
 @pytest.mark.needs(nodes=2, target="harmless-cut")
 def test_saturated_migration_network(nodes, guests, ring, faults, run, objectives):
@@ -24,6 +25,7 @@ def test_saturated_migration_network(nodes, guests, ring, faults, run, objective
     run.claim(fences(), none=True)
 
 
+@pytest.mark.scenario("latency")
 @pytest.mark.destructive(blast="the speed of all guests' disks", expected="35 s", breaks=("saturation",))
 @pytest.mark.needs(nodes=2, storage_network=True, target="harmless-cut")
 def test_saturated_storage_networks(nodes, guests, ring, faults, run, objectives):

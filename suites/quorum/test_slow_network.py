@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import downtime, fences, membership_changes, token_wait, worst_latency
 
 
+@pytest.mark.scenario("latency/link")
 @pytest.mark.destructive(blast="nothing", expected="35 s", breaks=("slow-network",))
 @pytest.mark.needs(links=2)
 def test_slow_and_lossy_link(nodes, guests, ring, faults, run):
@@ -22,6 +23,7 @@ def test_slow_and_lossy_link(nodes, guests, ring, faults, run):
     run.claim(downtime(guests), at_most=5)
 
 
+@pytest.mark.scenario("latency/node")
 @pytest.mark.destructive(blast="nothing", expected="35 s", breaks=("slow-network",))
 @pytest.mark.needs(nodes=2)
 def test_slow_links_of_one_node(node, nodes, guests, ring, faults, run):
@@ -39,6 +41,7 @@ def test_slow_links_of_one_node(node, nodes, guests, ring, faults, run):
     run.claim(downtime(guests), at_most=5)
 
 
+@pytest.mark.scenario("latency/rooms")
 @pytest.mark.destructive(blast="nothing", expected="35 s", breaks=("slow-network",))
 @pytest.mark.roles("other")
 @pytest.mark.needs(rooms=2)

@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import checks_about
 
 
+@pytest.mark.scenario("readiness")
 @pytest.mark.readiness
 @pytest.mark.parametrize("check", checks_about("bonds"), ids=lambda check: check.name)
 def test_bonds(check, run):

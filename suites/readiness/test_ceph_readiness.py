@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import checks_about
 
 
+@pytest.mark.scenario("ceph")
 @pytest.mark.readiness
 @pytest.mark.needs(ceph=True)
 @pytest.mark.parametrize("check", checks_about("ceph"), ids=lambda check: check.name)
@@ -13,6 +14,7 @@ def test_ceph_is_ready(check, run):
     run.check(check)
 
 
+@pytest.mark.scenario("ceph")
 @pytest.mark.readiness
 @pytest.mark.needs(ceph=True)
 def test_failure_domain(checks, run):
@@ -20,6 +22,7 @@ def test_failure_domain(checks, run):
     run.check(checks.ceph_failure_domain())
 
 
+@pytest.mark.scenario("ceph")
 @pytest.mark.readiness
 @pytest.mark.needs(ceph=True)
 def test_networks_apart(checks, run):

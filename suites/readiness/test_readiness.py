@@ -9,6 +9,7 @@ OF_NODES = [
 ]
 
 
+@pytest.mark.scenario("readiness")
 @pytest.mark.readiness
 @pytest.mark.parametrize("check", checks_about("site"), ids=lambda check: check.name)
 def test_site_is_ready(check, run):
@@ -16,12 +17,14 @@ def test_site_is_ready(check, run):
     run.check(check)
 
 
+@pytest.mark.scenario("readiness")
 @pytest.mark.readiness
 def test_guests_are_brought_home(run):
     """Guests that HA recovered on another node return to the node that the inventory prefers."""
     run.check(guests_brought_home)
 
 
+@pytest.mark.scenario("readiness")
 @pytest.mark.readiness
 @pytest.mark.parametrize("check", checks_about("storages"), ids=lambda check: check.name)
 def test_storages_are_sound(check, run):
@@ -29,6 +32,7 @@ def test_storages_are_sound(check, run):
     run.check(check)
 
 
+@pytest.mark.scenario("readiness")
 @pytest.mark.readiness
 @pytest.mark.parametrize("check", OF_NODES, ids=lambda check: check.name)
 def test_nodes_are_as_they_are_meant(check, checks, run):
@@ -36,6 +40,7 @@ def test_nodes_are_as_they_are_meant(check, checks, run):
     run.check(checks.of_nodes(check))
 
 
+@pytest.mark.scenario("readiness")
 @pytest.mark.readiness
 @pytest.mark.needs(any_bmc=True)
 def test_nodes_come_back_after_an_outage(checks, run):
@@ -43,12 +48,14 @@ def test_nodes_come_back_after_an_outage(checks, run):
     run.check(checks.after_outage())
 
 
+@pytest.mark.scenario("readiness")
 @pytest.mark.readiness
 def test_no_watchdog_fired_by_itself(checks, run):
     """Since the last run no watchdog has reset a node, or nearly, while nobody tested."""
     run.check(checks.watchdogs_quiet())
 
 
+@pytest.mark.scenario("readiness")
 @pytest.mark.readiness
 @pytest.mark.needs(backup=True)
 @pytest.mark.parametrize("check", checks_about("backups"), ids=lambda check: check.name)
@@ -57,6 +64,7 @@ def test_backups_are_ready(check, run):
     run.check(check)
 
 
+@pytest.mark.scenario("readiness")
 @pytest.mark.readiness
 @pytest.mark.needs(pbs=True)
 def test_backup_server_agrees(run):
@@ -64,6 +72,7 @@ def test_backup_server_agrees(run):
     run.check(backup_server_agrees)
 
 
+@pytest.mark.scenario("readiness")
 @pytest.mark.readiness
 @pytest.mark.needs(services=True)
 @pytest.mark.parametrize("check", checks_about("services"), ids=lambda check: check.name)
@@ -72,6 +81,7 @@ def test_services_are_ready(check, run):
     run.check(check)
 
 
+@pytest.mark.scenario("second-site/ready")
 @pytest.mark.readiness
 @pytest.mark.needs(standby=True)
 def test_standby_is_ready(standby_tier, run):

@@ -14,6 +14,7 @@ from pytest_pveha.api import (
 )
 
 
+@pytest.mark.scenario("ceph/host")
 @pytest.mark.roles("other", "crm-master")
 @pytest.mark.needs(ceph=True, losses=1, target="osds")
 def test_ceph_survives_the_loss_of_a_host(victim, power_loss, guests, run, objectives):

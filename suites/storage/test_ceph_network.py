@@ -16,6 +16,7 @@ from pytest_pveha.api import (
 )
 
 
+@pytest.mark.scenario("ceph/network")
 @pytest.mark.destructive(
     blast="one node's OSDs; on the public network its guests' disks", expected="3 min", breaks=("ceph-network-cut",)
 )

@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import ceph_state, full_ratios, ha, unreadable_data, unserved, write_stall
 
 
+@pytest.mark.scenario("ceph")
 @pytest.mark.destructive(
     blast="two nodes and their guests", expected="90 min", breaks=("noout", "clean-power-off", "power-cut")
 )

@@ -22,6 +22,7 @@ from pytest_pveha.api import (
 )
 
 
+@pytest.mark.scenario("osd-failure/killed")
 @pytest.mark.destructive(blast="one OSD", expected="1 min 30 s", breaks=("osd-killed",))
 @pytest.mark.roles("other")
 @pytest.mark.needs(ceph=True, target="osds")
@@ -44,6 +45,7 @@ def test_killed_osd_comes_back(victim, ceph, guests, faults, run, objectives):
     run.claim(flaps([osd]), none=True)
 
 
+@pytest.mark.scenario("osd-failure/rebuild-starts")
 @pytest.mark.destructive(blast="one OSD", expected="2 min", breaks=("osd-lost",))
 @pytest.mark.roles("other")
 @pytest.mark.needs(ceph=True, target="osds")
@@ -70,6 +72,7 @@ def test_rebuild_starts(victim, ceph, guests, faults, run, objectives):
     run.claim(flaps([osd]), none=True)
 
 
+@pytest.mark.scenario("osd-failure/rebuilt")
 @pytest.mark.destructive(blast="one OSD", expected="13 min", breaks=("osd-lost",), may=("ceph-load",))
 @pytest.mark.roles("other")
 @pytest.mark.needs(ceph=True, target="osds")

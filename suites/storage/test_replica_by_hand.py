@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import data_loss, ha, lost_span, overlaps, recovery_time, replication, unconfirmed_steps
 
 
+@pytest.mark.scenario("replicated-storage/by-hand")
 @pytest.mark.destructive(blast="one emptied node and its test guests", expected="12 min", breaks=("power-cut",))
 @pytest.mark.roles("other")
 @pytest.mark.needs(practice=True, losses=1, target=("replicas", "power-control"))

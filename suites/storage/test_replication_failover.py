@@ -14,6 +14,7 @@ from pytest_pveha.api import (
 )
 
 
+@pytest.mark.scenario("replicated-storage/failover")
 @pytest.mark.needs(replication=True, losses=1, target="replicas")
 @pytest.mark.roles("other", "crm-master")
 def test_failover_to_a_replica(victim, residents, power_loss, run, objectives):

@@ -19,6 +19,7 @@ from pytest_pveha.api import (
 )
 
 
+@pytest.mark.scenario("shared-storage/outage")
 @pytest.mark.destructive(
     blast="the guests whose disks lie there: their writes hang", expected="2 min", breaks=("storage-cut",)
 )
@@ -77,6 +78,7 @@ def lose_each(links, node, served, nodes, guests, faults, run, objectives):
     run.claim(write_stall(waiting), at_most=objectives.write_stall)
 
 
+@pytest.mark.scenario("shared-storage/path")
 @pytest.mark.destructive(
     blast="one node's guests on that storage: their writes pause", expected="2 min", breaks="storage-path-loss"
 )
@@ -87,6 +89,7 @@ def test_loss_of_one_path(served, nodes, guests, faults, run, objectives):
     lose_each(nodes.links_to(served, node), node, served, nodes, guests, faults, run, objectives)
 
 
+@pytest.mark.scenario("shared-storage/portal")
 @pytest.mark.destructive(
     blast="the guests whose disks lie there: their writes pause", expected="2 min", breaks="storage-path-loss"
 )
@@ -96,6 +99,7 @@ def test_loss_of_a_portal(served, nodes, guests, faults, run, objectives):
     lose_each(nodes.links_to(served), None, served, nodes, guests, faults, run, objectives)
 
 
+@pytest.mark.scenario("shared-storage/controller")
 @pytest.mark.destructive(
     blast="all users of that storage, also outside of the cluster: their writes pause",
     expected="5 min",
@@ -119,6 +123,7 @@ def test_controller_failover(served, nodes, guests, faults, run, objectives):
     run.claim(write_stall(waiting), at_most=objectives.write_stall)
 
 
+@pytest.mark.scenario("shared-storage/one-node")
 @pytest.mark.destructive(
     blast="one node's guests on that storage: their writes hang", expected="2 min", breaks="storage-cut"
 )
@@ -138,6 +143,7 @@ def test_one_node_without_storage(served, served_node, nodes, guests, faults, ru
     run.claim(storage_stall(served, unaided=False), at_most=120)
 
 
+@pytest.mark.scenario("shared-storage")
 @pytest.mark.readiness
 @pytest.mark.needs(storages=True)
 @pytest.mark.parametrize("check", checks_about("storage paths"), ids=lambda check: check.name)
@@ -146,6 +152,7 @@ def test_paths_are_redundant(check, run):
     run.check(check)
 
 
+@pytest.mark.scenario("shared-storage")
 @pytest.mark.readiness
 @pytest.mark.needs(storages=True)
 def test_the_server_is_no_single_point_of_failure(run):

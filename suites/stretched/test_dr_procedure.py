@@ -17,6 +17,7 @@ from pytest_pveha.api import (
 )
 
 
+@pytest.mark.scenario("second-site/rooms")
 @pytest.mark.destructive(
     blast="one room and its guests",
     expected="12.5 min",

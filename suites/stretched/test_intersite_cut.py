@@ -15,6 +15,7 @@ from pytest_pveha.api import (
 )
 
 
+@pytest.mark.scenario("stretched/cut")
 @pytest.mark.destructive(blast="one room and its guests", expected="7 min", breaks=("room-cut",), site_reset=True)
 @pytest.mark.needs(rooms=2, quorum_device=True)
 def test_intersite_cut(nodes, guests, ring, faults, run, objectives):

@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import audits, jitter, packet_loss, ring_latency, round_trip, violations
 
 
+@pytest.mark.scenario("stretched/latency")
 @pytest.mark.readiness
 @pytest.mark.needs(rooms=2)
 def test_ways_between_the_rooms(ways, run, objectives):
@@ -20,6 +21,7 @@ def test_ways_between_the_rooms(ways, run, objectives):
     run.claim(violations([audits.RING]), none=True)
 
 
+@pytest.mark.scenario("stretched")
 @pytest.mark.readiness
 @pytest.mark.needs(rooms=2, quorum_device=True)
 def test_ways_to_the_tiebreaker(ways, run, objectives):

@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import checks_about
 
 
+@pytest.mark.scenario("stretched")
 @pytest.mark.readiness
 @pytest.mark.needs(rooms=2)
 @pytest.mark.parametrize("check", checks_about("rooms"), ids=lambda check: check.name)

@@ -15,6 +15,7 @@ from pytest_pveha.api import (
 )
 
 
+@pytest.mark.scenario("stretched/room")
 @pytest.mark.destructive(
     blast="one room and its guests",
     expected="9 min",

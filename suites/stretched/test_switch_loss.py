@@ -42,6 +42,7 @@ def others_carry(loss, nodes, guests, run, objectives):
     run.claim(downtime(guests), at_most=5)
 
 
+@pytest.mark.scenario("network-loss")
 @pytest.mark.destructive(
     blast="nothing: other switches carry the site", expected="3 min", breaks=("switch-loss",), site_reset=True
 )
@@ -54,6 +55,7 @@ def test_switch_loss(switch, nodes, guests, faults, run, objectives):
     others_carry(faults.switch_loss(switch), nodes, guests, run, objectives)
 
 
+@pytest.mark.scenario("network-loss")
 @pytest.mark.destructive(
     blast="nothing: other switches carry the site",
     expected="6.5 min",
@@ -66,6 +68,7 @@ def test_switch_pulled(switch, nodes, guests, faults, run, objectives):
     others_carry(faults.switch_pulled(switch), nodes, guests, run, objectives)
 
 
+@pytest.mark.scenario("power-cut")
 @pytest.mark.destructive(
     blast="the nodes on that feed and their guests",
     expected="9 min",

@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import downtime, fences, ha, membership_changes, quorum, quorum_losses
 
 
+@pytest.mark.scenario("stretched/tiebreaker")
 @pytest.mark.destructive(blast="the quorum device's vote", expected="3.5 min", breaks=("qdevice-loss",))
 @pytest.mark.needs(rooms=2, quorum_device=True)
 def test_tiebreaker_loss(nodes, guests, faults, run):
@@ -28,6 +29,7 @@ def test_tiebreaker_loss(nodes, guests, faults, run):
     run.claim(downtime(guests), at_most=5)
 
 
+@pytest.mark.scenario("stretched/tiebreaker")
 @pytest.mark.destructive(blast="the tiebreaker node", expected="6 min", breaks=("power-cut",))
 @pytest.mark.needs(rooms=2, tiebreaker_node=True)
 def test_tiebreaker_node_loss(nodes, guests, faults, run):

@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import downtime, fences, ha, upkeep, write_stall
 
 
+@pytest.mark.scenario("reboot")
 @pytest.mark.destructive(
     blast="every node in turn, its guests moved away first", expected="18 min", breaks=("maintenance", "clean-reboot")
 )
@@ -35,6 +36,7 @@ def test_rolling_reboot(nodes, guests, faults, run, objectives):
     run.claim(fences(), none=True)
 
 
+@pytest.mark.scenario("reboot")
 @pytest.mark.destructive(blast="the HA daemons of every node, in turn", expected="150 s", breaks="service-restarted")
 @pytest.mark.needs(nodes=2)
 def test_rolling_restart_of_ha(nodes, guests, faults, run, objectives):

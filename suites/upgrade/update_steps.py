@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.api import fences, ha, write_stall
 
 
+@pytest.mark.scenario("update")
 @pytest.mark.destructive(blast="one emptied node", expected="6 min", breaks=("osd-noout", "update", "clean-reboot"))
 @pytest.mark.needs(losses=1)
 def test_update_of_one_node(node, update, nodes, run, objectives):

@@ -6,6 +6,7 @@ from typing import Any
 
 from pytest_pveha.logbook.journal import FIRST, Line, digest
 from pytest_pveha.logbook.rules import RULES
+from pytest_pveha.logbook.upgrade.scenarios import with_scenarios
 
 S = 1_000_000_000
 FAULT_AT = 1_000.0
@@ -40,7 +41,10 @@ def chained(entries: Iterable[Entry]) -> list[Line]:
     prev = FIRST
     for seq, entry in enumerate(entries):
         utc = f"2026-01-02T08:{seq // 60:02d}:{seq % 60:02d}.000000Z"
-        line = Line(1, seq, prev, seq * S, utc, entry.kind, entry.test, dict(entry.data))
+        data = dict(entry.data)
+        if entry.kind == "run.open":  # the suites' tests have their marks
+            data = with_scenarios(data)
+        line = Line(1, seq, prev, seq * S, utc, entry.kind, entry.test, data)
         lines.append(line)
         prev = digest(line.encode())
     return lines

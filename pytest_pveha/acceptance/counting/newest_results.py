@@ -11,9 +11,10 @@ from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.inventory.standby import ALL_TIERS
 from pytest_pveha.inventory.waivers import waives
 from pytest_pveha.judge.stored_come_back import InTime
+from pytest_pveha.terms import scenarios
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.lists import in_order
-from pytest_pveha.terms.pytest_ids import is_named, target_of, without_target
+from pytest_pveha.terms.pytest_ids import target_of, without_target
 from pytest_pveha.terms.verdicts import COME_BACK, GATE, Outcome
 
 
@@ -44,14 +45,6 @@ class SiteResults:
         """Return what a record prints beside a result that counts although there is a newer one."""
         why = self.counted.get(result)
         return why.text if why else ""
-
-    def why_never(self, path: str) -> str:
-        """Return why that test has no result: what stopped it if a run selected it, or else why none did."""
-        names = [name for name in self.never if is_named(path, name)]
-        for name in names:
-            if name in self.selected:
-                return self.never[name]
-        return self.never[names[0]] if names else ""
 
 
 class NewestResults(SiteAsSeen):
@@ -90,14 +83,15 @@ class NewestResults(SiteAsSeen):
         tests.earlier |= dict.fromkeys(self._corrected(), "its measurements meet the present objectives")
         for name in sorted({*history.results, *history.excused, *history.absent}):
             results = history.results.get(name, [])
+            scenario = self.scenario_of(name)
             if waiver := next((waiver for waiver in self.waivers if waives(waiver, name)), None):
-                tests.left_out[name] = Result.implied(self.runs[-1], name, Outcome.WAIVED, waiver.reason)
+                tests.left_out[name] = Result.implied(self.runs[-1], name, Outcome.WAIVED, waiver.reason, scenario)
                 tests.end_rejections(results, f"waived until {waiver.expires}")
             elif self._is_retired(name):
                 tests.end_rejections(results, f"{target_of(name)} is no longer in the inventory")
             elif name in history.excused:
                 reason = history.excused[name]
-                tests.left_out[name] = Result.implied(self.runs[-1], name, Outcome.NOT_APPLICABLE, reason)
+                tests.left_out[name] = Result.implied(self.runs[-1], name, Outcome.NOT_APPLICABLE, reason, scenario)
                 tests.end_rejections(results, f"no longer applies: {reason}")
             elif not results:
                 tests.never[name] = history.absent[name]
@@ -111,9 +105,19 @@ class NewestResults(SiteAsSeen):
                 self._count(results, tests)
         return tests
 
+    def why_never(self, part: str) -> str:
+        """Return why that part has no result: what stopped its test if a run selected it, or else why none did."""
+        never = self.tests.never
+        names = [name for name in never if self.scenario_of(name) == part]
+        for name in names:
+            if name in self.tests.selected:
+                return never[name]
+        return never[names[0]] if names else ""
+
     def _was_checked_again(self, name: str, last: Result) -> bool:
         """Return whether that test is a readiness check that didn't pass, and was repeated outside a run since."""
-        return _is_repeated_by_a_look(name) and not last.is_accepted and self._was_looked_at_after(last.run)
+        is_repeated_by_a_look = name == GATE or last.scenario == scenarios.STANDBY_CHECKS
+        return is_repeated_by_a_look and not last.is_accepted and self._was_looked_at_after(last.run)
 
     def _corrected(self) -> Iterator[Result]:
         """Yield the results that failed in their sealed verdict, but no longer fail with today's eased objectives."""
@@ -209,11 +213,6 @@ def _not_taken_over_since(failure: Result, drills: Sequence[Result]) -> set[str]
     for drill in drills:
         guests -= {turn.guest for turn in drill.takeovers if turn.back is not None}
     return guests
-
-
-def _is_repeated_by_a_look(test: str) -> bool:
-    """Return whether each look at the site repeats the checks of that test."""
-    return test == GATE or without_target(test) == "suites/readiness/test_readiness.py::test_standby_is_ready"
 
 
 def _is_removed(results: Sequence[Result], newest: SourceRun) -> bool:

@@ -11,7 +11,7 @@ from pytest_pveha.acceptance.refusal_codes import CANNOT_BE_EMPTIED, SEEN_BY_CHE
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.judge import classic
 from pytest_pveha.results.history.present_site import CheckAnswer
-from pytest_pveha.terms import refusals
+from pytest_pveha.terms import refusals, scenarios
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.verdicts import INTERLOCK, Outcome
 
@@ -92,10 +92,11 @@ class Objections(FreshResults):
         if refused.id in self.tests.left_out or self._is_retired(refused.id):
             return []
         causes = [finding for finding in refused.findings if is_caused_by_cluster(finding)]
-        if "suites/backup/" in refused.id:  # a refused restore says nothing against failovers
+        is_restore = scenarios.scenario_of(refused.scenario) == "restore" or refused.scenario == scenarios.STANDBY_DRILL
+        if is_restore:  # a refused restore says nothing against failovers
             lasting = [cause for cause in causes if self._still_refuses(refused, cause)]
             return [Objection(cause, blocks=False, restore=refused) for cause in lasting]
-        if classic.named_like(refused.id) is None and _has_answer(refused.run.checks, INTERLOCK):
+        if classic.classic_of(refused.scenario) is None and _has_answer(refused.run.checks, INTERLOCK):
             return []  # the safety check allowed a node's loss, so it refused only this test's own fault
         if any(_has_answer(checks, INTERLOCK) for checks in self._rounds_of_checks(after=refused.run)):
             return []  # a later safety check has answered, and counts instead

@@ -52,7 +52,7 @@ class ResultHistory:
         self.selected.add(name)
         self._ruled_out.pop(name, None)
         has_run = result.outcome is not Outcome.NOT_PROVEN and not result.outcome.is_left_out
-        if result.is_accepted and not result.is_pass:  # it has a classic test's name, but not its fault
+        if result.is_accepted and not result.is_pass:  # it has a classic test's mark, but not its fault
             self.absent[name] = classic.WITHOUT_ITS_FAULT
         elif result.has_a_slip:  # a mistake in the test's own code
             self.absent[name] = result.explanation
@@ -128,10 +128,11 @@ class ResultHistory:
         self.refused.pop(result.id, None)
 
     def _take_from_former_file(self, result: Result) -> list[Result]:
-        """Remove and return the results that a site's own test had before it moved to another file."""
+        """Remove and return the results that a test had in its former file. A classic one must have kept its mark."""
         for name in self.results:
             has_left_its_file = without_file(name) == without_file(result.id) and not result.run.has_test(name)
-            if has_left_its_file and not classic.named_like(name):
+            former = self.results[name][-1].scenario
+            if has_left_its_file and (former == result.scenario or not classic.classic_of(former)):
                 self.absent.pop(name, None)
                 return self.results.pop(name)
         return []

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime, tzinfo
 from functools import cached_property
+from typing import Final
 
 from pytest_pveha.acceptance.changes import SiteState, Versions
 from pytest_pveha.acceptance.rows import Incident
@@ -14,7 +15,11 @@ from pytest_pveha.inventory.objectives import as_json
 from pytest_pveha.inventory.waivers import waivers_on
 from pytest_pveha.inventory.workload import Waiver
 from pytest_pveha.results.history.present_site import PresentSite
+from pytest_pveha.terms import scenarios
+from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.replaced_guests import is_replaced
+
+OUR_RESTORE: Final = "suites/backup/test_restore.py::test_restored_beside_itself"
 
 
 @dataclass(frozen=True)
@@ -124,3 +129,28 @@ class SiteAsSeen:
 
     def _was_looked_at_after(self, run: SourceRun) -> bool:
         return bool(self.present.checks) and self.present.is_newer_than(run.folder)
+
+    @cached_property
+    def scenarios(self) -> dict[str, str]:
+        """Id without its target → what the test's mark ``scenario`` named in the newest run that listed it."""
+        marks: dict[str, str] = {}
+        for run in self.runs:
+            marks = {test: scenario for test, scenario in marks.items() if test not in run.titles}
+            marks |= run.scenarios
+        return marks
+
+    def scenario_of(self, test: str) -> str:
+        """Return what the mark of the test with that id names; empty if it has none, or no run has listed it."""
+        return self.scenarios.get(without_target(test), "")
+
+    @cached_property
+    def restore_function(self) -> str:
+        """The id, without a target, of the test that restores one guest: ours, unless the site has moved it."""
+        for run in reversed(self.runs):
+            if marked := [test for test, scenario in run.scenarios.items() if scenario == scenarios.RESTORE]:
+                return OUR_RESTORE if OUR_RESTORE in marked else marked[0]
+        return OUR_RESTORE
+
+    def restore_test(self, sid: str) -> str:
+        """Return the id of the test that times the boot of that guest's copy."""
+        return f"{self.restore_function}[{sid}]"

@@ -23,7 +23,7 @@ from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.configuration import Topic
 from pytest_pveha.terms.expectations import NO_PROGRAMS
 from pytest_pveha.terms.finding import Finding
-from pytest_pveha.terms.pytest_ids import is_named, without_target
+from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.shutdown_policies import set_to_migrate
 from pytest_pveha.terms.verdicts import Outcome
 
@@ -34,7 +34,7 @@ def classic_tests(site: Evidence, nodes: Nodes) -> Iterator[Requirement]:
         if not _applies(site, result):
             continue
         classic = result.taken.classic
-        passes = [passed for passed in site.passes if classic.is_shown_by(passed.id)]
+        passes = [passed for passed in site.passes if classic.is_shown_by(passed.scenario)]
         test = Requirement(Kind.TEST, classic.id, classic.name, proofs=worst_first(site, passes, classic.measures))
         gap = _gap(site, result, has_figure=any(proof.figure for proof in test.proofs))
         if gap is None:
@@ -72,7 +72,7 @@ def _gap(site: Evidence, result: ClassicResult, *, has_figure: bool) -> ProofGap
     if result.taken.classic.id == "reboot" and (broken := site.findings("migration")):
         return gaps.RULED_OUT.because_of(broken[0])
     if result.outcome is not Outcome.ACCEPTED:
-        was_selected = any(map(result.taken.classic.is_shown_by, site.tests.selected))
+        was_selected = any(map(site.shows(result.taken.classic), site.tests.selected))
         return gaps.UNTESTED(words.as_sentence(result.note) if was_selected else "")
     return _gap_of_pass(site, result, has_figure=has_figure)
 
@@ -97,7 +97,7 @@ def _oldest_needed_run(result: ClassicResult) -> SourceRun:
     """Return the run with which a classic test expires. Each of its tests needs only its newest result."""
     newest = {}
     for source in sorted(result.sources, key=lambda source: source.run.folder):
-        if result.taken.classic.is_in_preset(source.id):
+        if result.taken.classic.is_in_preset(source.scenario):
             newest[without_target(source.id)] = source.run
     return oldest(newest.values())
 
@@ -150,10 +150,10 @@ def _limit_of_design(site: Evidence, classic: Classic, nodes: Nodes) -> ProofGap
 def _obstacle_of_untested(site: Evidence, classic: Classic, nodes: Nodes) -> ProofGap | None:
     """Return what earlier runs have found against the classic test."""
     can_restore = classic.id == "restore" and bool(restorable(site))
-    if not can_restore and (found := site.obstacle(classic.is_shown_by)):
+    if not can_restore and (found := site.obstacle(site.shows(classic))):
         return gaps.RULED_OUT.because_of(found)
     # a plan that can test a node overrules earlier runs
-    if not nodes.cleared and (found := site.why_not_emptied(classic.is_shown_by)):
+    if not nodes.cleared and (found := site.why_not_emptied(site.shows(classic))):
         # a run weighs the other causes for all nodes, but it finds a failed shutdown only on the node that it tries
         if found.code == refusals.NOT_SHUT_DOWN.name and nodes.testable - site.inventory.never_touch:
             return gaps.NODE_NOT_EMPTIED(words.as_sentence(found.text), node=found.subject)
@@ -198,8 +198,12 @@ def _switched_nodes(site: Evidence) -> list[str]:
 def _lacks_a_test(site: Evidence, classic: Classic) -> bool:
     """Return whether a related test of the classic one has no result yet, although nothing rules it out."""
     known = [*(result.id for result in site.fresh), *site.tests.left_out]
-    for path in classic.companions:
-        is_meant = partial(is_named, path)
+    for part in classic.companions:
+        is_meant = partial(_is_marked, site, part)
         if not any(map(is_meant, known)) and site.obstacle(is_meant) is None:
             return True
     return False
+
+
+def _is_marked(site: Evidence, part: str, test: str) -> bool:
+    return site.scenario_of(test) == part

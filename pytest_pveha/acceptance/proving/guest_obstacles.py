@@ -14,7 +14,6 @@ from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import Lack, ProofGap
 from pytest_pveha.acceptance.proving.guests import Guest
 from pytest_pveha.acceptance.proving.nodes import Nodes
-from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.inventory import grants
 from pytest_pveha.terms import words
@@ -186,7 +185,10 @@ class BootTiming:
 
     @property
     def _was_restored(self) -> bool:
-        return any(result.id == restore_test(self.guest.sid) and result.is_accepted for result in self.guest.site.fresh)
+        return any(
+            result.id == self.guest.site.restore_test(self.guest.sid) and result.is_accepted
+            for result in self.guest.site.fresh
+        )
 
     # --- by a test of its node
 

@@ -5,7 +5,6 @@ from typing import Final
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import ProofGap
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.judge.classic import RESTORE
 from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.terms import left_out, refusals
 from pytest_pveha.terms.finding import Finding
@@ -15,11 +14,6 @@ from pytest_pveha.terms.verdicts import Outcome
 NO_BACKUP: Final = "no-backup"
 """The code with which the readiness checks warn of a guest without a backup."""
 _GRANT: Final = "Renew the consent with `pveha plan --preset acceptance --consent`, which asks for `copy-network`."
-
-
-def restore_test(sid: str) -> str:
-    """Return the id of the test that times the boot of that guest's copy."""
-    return f"suites/{RESTORE}[{sid}]"
 
 
 def restorable(site: Evidence) -> list[str]:
@@ -34,7 +28,7 @@ def restorable(site: Evidence) -> list[str]:
     sids = []
     for guest in site.inventory.model.ha_guests:
         needs_no_backup = backup is not None and bool(backup.tiers) and guest.tier not in backup.tiers
-        is_excused = needs_no_backup or restore_test(guest.id) in site.tests.left_out
+        is_excused = needs_no_backup or site.restore_test(guest.id) in site.tests.left_out
         if not is_excused and guest.id not in unfit and not obstacle_of_restore(site, guest.id):
             sids.append(guest.id)
     return sorted(sids, key=lambda sid: sid in present and not present[sid].has_agent)
@@ -52,7 +46,7 @@ def why_not_restored(site: Evidence, sid: str, guest: HaGuest) -> ProofGap | Non
         return gaps.TIER_WITHOUT_BACKUP(tier=entry.tier)
     if sid in site.inventory.never_touch:
         return gaps.GUEST_PROTECTED()
-    excused = site.tests.left_out.get(restore_test(sid))
+    excused = site.tests.left_out.get(site.restore_test(sid))
     if excused and excused.outcome is Outcome.WAIVED:
         return gaps.RESTORE_WAIVED()
     for finding in site.findings(NO_BACKUP):
@@ -78,7 +72,7 @@ def why_copy_is_mute(site: Evidence, sid: str, guest: HaGuest) -> ProofGap | Non
 
 def obstacle_of_restore(site: Evidence, sid: str) -> Finding | None:
     """Return what a run found against that guest's restore, unless the cause is seen to be gone."""
-    obstacle = site.obstacle(restore_test(sid).__eq__)
+    obstacle = site.obstacle(site.restore_test(sid).__eq__)
     if obstacle is None:
         return None
     if obstacle.code == left_out.NOT_APPLICABLE.name and site.present.guests is not None:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import Final
+from functools import partial
 
 from pytest_pveha.acceptance.model import Proof, Requirement
 from pytest_pveha.acceptance.proving import gaps
@@ -10,11 +10,11 @@ from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.acceptance.takeovers import GuestInDrill, guest_in_drill, present_limit, why_time_is_stale
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory.standby import ALL_TIERS, SCENARIO
+from pytest_pveha.terms import scenarios
 from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.pytest_ids import target_of
 from pytest_pveha.terms.words import as_sentence
-
-DRILL: Final = f"suites/backup/test_standby.py::test_{SCENARIO}[{ALL_TIERS}]"
 
 
 def standby_guests(site: Evidence) -> Iterator[Requirement]:
@@ -26,9 +26,13 @@ def standby_guests(site: Evidence) -> Iterator[Requirement]:
         yield _guest(site, sid, guest.name or sid, guest.tier)
 
 
+def _is_drill(site: Evidence, test: str) -> bool:
+    return site.scenario_of(test) == scenarios.STANDBY_DRILL and target_of(test) == ALL_TIERS
+
+
 def newest_drill(site: Evidence) -> Result | None:
     """Return the newest result of the drill that counts."""
-    drills = [result for result in site.tests.counted if result.id == DRILL]
+    drills = [result for result in site.tests.counted if _is_drill(site, result.id)]
     return max(drills, key=lambda result: result.run.folder, default=None)
 
 
@@ -42,7 +46,7 @@ def _guest(site: Evidence, sid: str, name: str, tier: str) -> Requirement:
     in_drill = guest_in_drill(result, sid, tier) if result else GuestInDrill()
     if in_drill.failure:
         return guest.lacking(gaps.REJECTED(as_sentence(in_drill.failure.text), as_sentence(in_drill.failure.remedy)))
-    if obstacle := site.obstacle(lambda test: test == DRILL):
+    if obstacle := site.obstacle(partial(_is_drill, site)):
         return guest.lacking(gaps.RULED_OUT.because_of(obstacle))
     for check in site.checks:
         if limit := present_limit(site.inventory.levels.of(check.findings), sid):

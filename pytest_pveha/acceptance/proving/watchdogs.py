@@ -6,9 +6,9 @@ Softdog is a part of the kernel, for which another node may stand.
 from pytest_pveha.acceptance.counting.expiry import is_loss
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.terms.pytest_ids import function_of
+from pytest_pveha.terms.scenarios import WATCHDOG_RESET
 from pytest_pveha.terms.verdicts import Outcome
-from pytest_pveha.terms.watchdogs import SOFTDOG, WATCHDOG_TEST
+from pytest_pveha.terms.watchdogs import SOFTDOG
 
 
 def hardware_watchdog(site: Evidence, node: str) -> str:
@@ -26,11 +26,11 @@ def reset_in(site: Evidence, node: str) -> SourceRun | None:
     if not driver:
         return None
     for run in reversed(site.runs):
-        tests = [result for result in run.results if function_of(result.id) == WATCHDOG_TEST]
+        tests = [result for result in run.results if result.scenario == WATCHDOG_RESET]
         tries = [result for result in tests if node in result.targets and result.outcome is not Outcome.NOT_PROVEN]
         if not tries:
             continue
-        has_passed = all(is_loss(result, node) for result in tries)
+        has_passed = all(is_loss(result, node) and "daemon-killed" in result.faults for result in tries)
         return run if has_passed and not site.why_own_proof_ended(node, run) else None
     return None
 

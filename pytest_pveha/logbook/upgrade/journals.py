@@ -4,10 +4,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
+from pytest_pveha.logbook.kinds import RunOpen
 from pytest_pveha.logbook.line import Line
+from pytest_pveha.logbook.upgrade.scenarios import with_scenarios
 from pytest_pveha.logbook.upgrade.steps import Json, Step, apply
 
-_STEPS: Final[Mapping[str, Sequence[Step]]] = {}
+_STEPS: Final[Mapping[str, Sequence[Step]]] = {RunOpen.KIND: [with_scenarios]}
 """A kind of line → the steps for its data, in order."""
 
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 from pytest_pveha.judge import naming
-from pytest_pveha.judge.classic import CLASSICS, named_like
+from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.terms import words
 from pytest_pveha.terms.finding import Finding
@@ -125,8 +125,9 @@ def _cause(group: Sequence[_Found], names: GuestNames) -> VerdictReason:
 
 def classic_first(entry: str) -> int:
     """Return a sort key that puts the classic tests first, in their order."""
-    classic = named_like(entry)
-    return CLASSICS.index(classic) if classic else len(CLASSICS)
+    names = [classic.name for classic in CLASSICS]
+    name = naming.name(entry)
+    return names.index(name) if name in names else len(names)
 
 
 def _worst(findings: Sequence[Finding]) -> Finding:

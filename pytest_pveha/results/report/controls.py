@@ -12,7 +12,6 @@ from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.results.report.badges import badge, for_a_test
 from pytest_pveha.results.report.results import word_of_test
-from pytest_pveha.terms.pytest_ids import is_named
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +101,7 @@ def _control(control: Control, verdict: Verdict) -> dict[str, Any]:
 def _supports(control: Control, verdict: Verdict) -> Iterator[_Support]:
     """Yield the run's result for each statement and test that the control names."""
     for path in control.tests:
-        for title, word in _counted(test for test in verdict.tests if is_named(path, test.id)):
+        for title, word in _counted(test for test in verdict.tests if f"/suites/{path}" in f"/{test.id}"):
             yield _Support(title, word)
 
 

@@ -199,11 +199,12 @@ def _longest_downtime(claims: Iterable[Claim]) -> Claim | None:
 
 
 def of_requirement(needed: AcceptanceCriterion, shown: classic.Classic, tests: Sequence[JudgedTest]) -> ResultRow:
-    """Return the record's answer about a classic test, with the figure of one run's tests of it.
+    """Return the record's answer about a classic test, with the figure of one run's results of it.
 
     A test that has failed or is unclear shows as that, whatever the record says.
     """
-    worst = min((UNCLEAR if test.without_fault else word(test.verdict) for test in tests), key=WORST_FIRST.index)
+    of_tests = [UNCLEAR if test.without_fault else word(test.verdict) for test in tests]
+    worst = min(of_tests, key=WORST_FIRST.index, default=PROVEN)
     result_word = word(needed.state) if worst == PROVEN else worst
     claim = shown.worst_figure(tests)
     if claim and claim.verdict == Outcome.ACCEPTED and worst != PROVEN:
@@ -213,6 +214,8 @@ def of_requirement(needed: AcceptanceCriterion, shown: classic.Classic, tests: S
         felt = _longest_downtime(chain.from_iterable(test.claims_of(claim.measure) for test in tests))
     explains_itself = result_word == FAILED and claim is not None and claim.verdict == Outcome.REJECTED
     note = "" if explains_itself else words.first_sentences(needed.why, _LONGEST_WHY)
+    if result_word == PROVEN and not tests:
+        note = BY_EARLIER_RUN
     return _result(needed.name, result_word, claim, felt, note)
 
 
@@ -233,7 +236,7 @@ def word_of_classic(row: ClassicTest, progress: Completeness | None) -> str:
 def of_classic(row: ClassicTest, progress: Completeness | None) -> ResultRow:
     """Return the row of a classic test: its word, its figure, and a note.
 
-    The site's acceptance may overrule the word that this run alone would give. The note then says why, and also if the
+    Its requirement may overrule the word that its tests alone would give. The note then says why, and also if the
     test has failed without a figure that shows it.
     """
     result_word = word_of_classic(row, progress)
@@ -245,9 +248,7 @@ def of_classic(row: ClassicTest, progress: Completeness | None) -> ResultRow:
     if requirement:
         is_overruled = result_word not in (word_of_classic(row, None), EXCEPTED)
         failed_without_figure = result_word == FAILED and claim is None
-        if is_overruled and result_word == PROVEN and row.verdict is not Outcome.ACCEPTED:
-            note = BY_EARLIER_RUN
-        elif is_overruled or failed_without_figure:
+        if is_overruled or failed_without_figure:
             note = words.first_sentences(requirement.why, _LONGEST_WHY)
     return _result(row.name, result_word, claim, row.felt, note)
 
@@ -301,7 +302,7 @@ def main_claim(test: JudgedTest) -> Claim | None:
     The measures of its classic test have priority, and then the recovery time. Counts are never shown.
     """
     measured = [claim for claim in test.claims if claim.unit != "count" and claim.low is not None]
-    classic_test = classic.named_like(test.id)
+    classic_test = classic.classic_of(test.scenario)
     preferred = [*(classic_test.measures if classic_test else ()), "recovery_time"]
     worst = [claim for claim, _ in worst_claims(measured)]
     worst.sort(key=lambda claim: preferred.index(claim.measure) if claim.measure in preferred else len(preferred))

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from pytest_pveha.judge import endings, naming
-from pytest_pveha.judge.classic import CLASSICS, POWER_CUT, named_like
+from pytest_pveha.judge.classic import CLASSICS, POWER_CUT, classic_of
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import Unproven, Verdict
 from pytest_pveha.judge.verdict import NOT_RUN, UNFINISHED
@@ -171,7 +171,9 @@ def summarise(run: StoredRun) -> Summary:
         left_out=_left_out_of_run(progress, classics) if progress and classics else "",
         timeline=power_cut.timeline_of_tests(POWER_CUT.ran_among(verdict.tests), names, owners_answer),
         causes=tuple(reasons),
-        steps=_steps(run, signable=verdict.is_accepted and any(named_like(test.id) for test in verdict.counted_tests)),
+        steps=_steps(
+            run, signable=verdict.is_accepted and any(classic_of(test.scenario) for test in verdict.counted_tests)
+        ),
         notes=tuple(_notes(run, names)),
         facts=_facts(verdict, run.environment),
         answer=owners_answer,
@@ -189,7 +191,8 @@ def _rows_of_record(run: StoredRun) -> list[ResultRow]:
     for classic in CLASSICS:
         needed = run.completeness.classic(classic.id)
         tests = classic.ran_among(run.verdict.tests)
-        if needed and any(classic.is_shown_by(test.id) or not test.is_accepted for test in tests):
+        was_selected = any(classic.is_shown_by(test.scenario) for test in run.verdict.counted_tests)
+        if needed and (was_selected or not all(test.is_accepted for test in tests)):
             rows.append(results.of_requirement(needed, classic, tests))
     return rows
 

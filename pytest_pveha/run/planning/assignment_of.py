@@ -18,6 +18,7 @@ from pytest_pveha.scenario.roles import place_of
 from pytest_pveha.terms import left_out as why
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.purposes import SCOPES
+from pytest_pveha.terms.pytest_ids import without_target
 
 
 class Collected(NamedTuple):
@@ -65,6 +66,7 @@ def assignment_of(selection: Selection, collected: Collected, given: Given, stag
         unprovable=selection.rows("unprovable"),
         not_asked=[*(test.row(why.ONLY_LOOKS()) for test in left_to_the_gate), *selection.rows("covered")],
         not_granted=[*selection.rows("not granted"), *ungranted_rows(staging)],
+        scenarios={without_target(test.id): test.scenario for test in by_id.values() if test.scenario},
         wanted=to_prove(wanted, given.inventory),
         history=given.look.history,
         destructive=destructive,

@@ -30,6 +30,7 @@ class CatalogueTest:
     """The fault that it shares with other tests."""
     params: Mapping[str, object] = field(default_factory=dict)
     """The names of its fixtures."""
+    scenario: str = ""
 
     @property
     def file(self) -> str:
@@ -76,7 +77,8 @@ def _listed(test: str, function: Callable[..., Any], module: Mapping[str, Any]) 
     marks = [*getattr(function, "pytestmark", []), *(of_file if isinstance(of_file, list) else [of_file])]
     declared = next((Declared.of(mark.kwargs) for mark in marks if mark.name == "destructive"), None)
     event = next((EVENTS[name] for name in fixtures if name in EVENTS), None)
+    scenario = next((mark.args[0] for mark in marks if mark.name == "scenario"), "")
     promise = (inspect.getdoc(function) or "").partition("\n")[0]
     if event is None:
-        return CatalogueTest(test, promise, declared, params=fixtures)
-    return CatalogueTest(test, promise, event.declared, event.name, dict.fromkeys(event.fixtures, ""))
+        return CatalogueTest(test, promise, declared, params=fixtures, scenario=scenario)
+    return CatalogueTest(test, promise, event.declared, event.name, dict.fromkeys(event.fixtures, ""), scenario)

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from pytest_pveha.faults.safety.objections.backups import NO_ROOM_FOR_A_COPY
 from pytest_pveha.handles.guests.guest_devices import boot_settings
 from pytest_pveha.inventory import InventoryFile, grants
-from pytest_pveha.judge.classic import CLASSICS, named_like
+from pytest_pveha.judge.classic import CLASSICS, classic_of
 from pytest_pveha.observe.failover.placement import may_fail_back
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import read_offer
@@ -31,6 +31,7 @@ from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import never_crashes
+from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.repairs import Repair
 from pytest_pveha.terms.run_plan import Gap, RunPlan
 
@@ -101,18 +102,18 @@ def foreseen_gaps(
     obstacles = _obstacles(asked, decisions)
     if known.inventory.model.standby is not None:
         return dict(_not_taken_over(observer, known.inventory, tests, obstacles))
-    gaps = dict(_classic_tests(tests, obstacles))
+    gaps = dict(_classic_tests(asked, tests, obstacles))
     gaps.update(_nodes(known, asked.staging, tests, obstacles))
     cluster = ClusterState.of_pass(observer.site)
     if not asked.staging.guests:  # test guests have such a rule
-        gaps = dict(_without_failback(cluster, document, obstacles)) | gaps
+        gaps = dict(_without_failback(asked, cluster, document, obstacles)) | gaps
     untimed_vms = dict(_vms(cluster, known, tests, obstacles))
     gaps.update((why.subject, why) for why in foreseen_needs(cluster, known.inventory, asked.staging))
     # only a restore or a restart times a VM's boot, unless a test crashes the VM
     if never_crashes(known.inventory.production):
         gaps.update(untimed_vms)
     else:
-        gaps.update(_after_crashes(observer, document, obstacles, untimed_vms))
+        gaps.update(_after_crashes(observer, asked, document, obstacles, untimed_vms))
     gaps.update(_containers(observer, known.inventory, asked.staging, tests, obstacles))
     gaps.update(_not_restarted(observer, asked.staging))
     return gaps
@@ -139,26 +140,32 @@ def _obstacles(asked: Plan, decisions: Mapping[str, Decision]) -> dict[str, Find
     return obstacles
 
 
-def _classic_tests(tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]) -> Iterator[tuple[str, Finding]]:
+def _scenario(asked: Plan, test: str) -> str:
+    return asked.scenarios.get(without_target(test), "")
+
+
+def _classic_tests(
+    asked: Plan, tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]
+) -> Iterator[tuple[str, Finding]]:
     """Yield each classic test that applies to the site and that no running test shows, with its first obstacle.
 
     ``obstacles`` says by test id why a test won't run.
     """
     for classic in CLASSICS:
-        runs = any(classic.is_shown_by(test.id) and test.id not in obstacles for test in tests)
-        reasons = [why for name, why in obstacles.items() if classic.is_shown_by(name)]
+        runs = any(classic.is_shown_by(test.scenario) and test.id not in obstacles for test in tests)
+        reasons = [why for name, why in obstacles.items() if classic.is_shown_by(_scenario(asked, name))]
         reasons = [why for why in reasons if why.verdict != left_out.NOT_APPLICABLE.verdict]
         if reasons and not runs:
             yield classic.id, reasons[0]
 
 
 def _without_failback(
-    cluster: ClusterState, document: RunPlan, obstacles: Mapping[str, Finding]
+    asked: Plan, cluster: ClusterState, document: RunPlan, obstacles: Mapping[str, Finding]
 ) -> Iterator[tuple[str, Finding]]:
     """Yield the classic test of the failback if HA would bring no guest back to any of its nodes."""
     nodes: set[str] = set()
     for test in document.tests:
-        classic = named_like(test.id)
+        classic = classic_of(_scenario(asked, test.id))
         if classic is not None and classic.id == "failback" and test.id not in obstacles:
             nodes.update(test.target_names)
     if nodes and not any(may_fail_back(cluster.ha, node) for node in nodes):
@@ -232,7 +239,11 @@ def _why_not_restored(sid: str, restores: Mapping[str, SuiteTest], obstacles: Ma
 
 
 def _after_crashes(
-    observer: Observer, document: RunPlan, obstacles: Mapping[str, Finding], unrestored: Mapping[str, Finding]
+    observer: Observer,
+    asked: Plan,
+    document: RunPlan,
+    obstacles: Mapping[str, Finding],
+    unrestored: Mapping[str, Finding],
 ) -> Iterator[tuple[str, Finding]]:
     """Yield the classic tests and VMs whose times this run won't measure, although it crashes production guests.
 
@@ -244,7 +255,7 @@ def _after_crashes(
     process_only = {guest.sid for guest in observer.site.guests if guest.shows_only_its_process}
     crashed: set[str] = set()
     for test in document.tests:
-        classic = named_like(test.id)
+        classic = classic_of(_scenario(asked, test.id))
         if classic is None or "recovery_time" not in classic.measures or test.id in obstacles:
             continue
         for target in test.targets:

@@ -26,21 +26,25 @@ from pytest_pveha.run.selection.suite_files import is_built_in
 from pytest_pveha.run.selection.suite_test import Pin, SuiteTest, event_of
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.scenario.roles import place_of
+from pytest_pveha.terms import scenarios
 from pytest_pveha.terms.left_out import OWN_TEST_NOT_GRANTED
 from pytest_pveha.terms.purposes import ACCEPTANCE, OF_ACCEPTANCES
 from pytest_pveha.terms.updates import STEPS
-
-_FENCE_PATHS: Final = "fencing/test_fence_paths.py::test_every_node_reaches_every_bmc"
 
 
 def outside(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
     """Return the destructive tests that the preset leaves out, among the selected ones that apply.
 
-    Beyond the tests of ``quick``, it keeps all power losses, all restores, and the site's own tests.
+    Beyond the tests of ``quick``, it keeps all power losses, all restores, and the site's own tests without a scenario.
     """
-    shipped = [test for test in tests if not is_own(test)]
+    shipped = [test for test in tests if not _is_extra(test)]
     power_losses = {test.event for test in shipped if EVENT in test.fixtures}
     return [test for test in preset.outside(shipped, restore_all=True) if test.event not in power_losses]
+
+
+def _is_extra(test: SuiteTest) -> bool:
+    """Return whether it is a site's own test without a scenario. With one, the preset chooses it like one of ours."""
+    return is_own(test) and not test.scenario
 
 
 def _outside_of_an_update(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
@@ -49,7 +53,7 @@ def _outside_of_an_update(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
 
 def _needs_readiness_test(test: SuiteTest) -> bool:
     """The gate and the record ask the checks of our other readiness tests themselves."""
-    return is_own(test) or test.place == _FENCE_PATHS
+    return _is_extra(test) or test.scenario == scenarios.FENCE_PATHS
 
 
 WHOLE: Final = Preset(

@@ -50,4 +50,4 @@ def pass_on_evacuation(skipped: SuiteTest, later: Sequence[SuiteTest]) -> None:
 def _may_change_node(test: SuiteTest) -> bool:
     if test.role != "other-1" or EVENT in test.fixtures:
         return False
-    return any(classic.is_in_preset(test.id) for classic in CLASSICS)
+    return any(classic.is_in_preset(test.scenario) for classic in CLASSICS)

@@ -64,7 +64,7 @@ QUICK: Final = Preset(purposes.QUICK, outside, restores=Restores.ONE_GUEST)
 def _inside(tests: Sequence[SuiteTest], *, restore_all: bool) -> set[SuiteTest]:
     """Return the tests that the preset takes: each with its first target, or with ``restore_all`` every restore.
 
-    For each of the six classic tests, it takes the first test that applies, and the related ones (``besides``). A
+    For each of the six classic tests, it takes the first part that applies, and its ``companions``. A
     ``place`` is a test's file and function, without its target.
     """
     first_target: dict[str, SuiteTest] = {}
@@ -72,10 +72,12 @@ def _inside(tests: Sequence[SuiteTest], *, restore_all: bool) -> set[SuiteTest]:
         first_target.setdefault(test.place, test)
     classics: set[SuiteTest] = set()
     extras: set[SuiteTest] = set()
+    marked = {test.scenario for test in tests}
     for classic in CLASSICS:
-        if applicable := [first_target[place] for place in classic.tests if place in first_target]:
-            classics.add(applicable[0])
-        extras.update(first_target[place] for place in classic.besides if place in first_target)
+        applicable = [part for part in classic.parts if part in marked]
+        classics.update(test for test in first_target.values() if test.scenario in applicable[:1])
+        companions = [test for test in first_target.values() if test.scenario in classic.companions]
+        extras.update(test for test in companions if not test.event)  # the others stay with their event
     for test in tests:
         if restore_all and test.footprint.risk is Risk.RESTORE and first_target[test.place] in classics:
             extras.add(test)

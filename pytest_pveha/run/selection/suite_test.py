@@ -34,7 +34,7 @@ from pytest_pveha.scenario.mistakes.typos import Mistakes, mistakes_in
 from pytest_pveha.scenario.played_events import EVENT_ATTRIBUTE, Event
 from pytest_pveha.scenario.roles import LED, is_single, place_of
 from pytest_pveha.scenario.target_needs import Need
-from pytest_pveha.terms import left_out
+from pytest_pveha.terms import left_out, scenarios
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.production import empties_nodes
 from pytest_pveha.terms.pytest_ids import without_target
@@ -129,6 +129,23 @@ class SuiteTest:
         return text.strip().splitlines()[0]
 
     @cached_property
+    def scenario(self) -> str:
+        """What its mark ``scenario`` names; empty without one, or if that is wrong."""
+        mark = self.item.get_closest_marker("scenario")
+        if mark is None or len(mark.args) != 1 or mark.kwargs:
+            return ""
+        return str(mark.args[0]) if str(mark.args[0]) in scenarios.NAMES else ""
+
+    def _check_scenario(self) -> None:
+        """Raise pytest.UsageError if the mark ``scenario`` names nothing that we know."""
+        mark = self.item.get_closest_marker("scenario")
+        if mark is None or self.scenario:
+            return
+        meant = " or ".join(closest("/".join(map(str, mark.args)), sorted(scenarios.NAMES)))
+        instead = f"write {meant}" if meant else "docs/reference/fixtures.md says which there are"
+        raise pytest.UsageError(f"{self.id}: the mark scenario takes the name of one scenario; {instead}")
+
+    @cached_property
     def only_looks(self) -> bool:
         """Whether the test may break nothing."""
         return only_reads(self.item)
@@ -155,6 +172,7 @@ class SuiteTest:
     def wrong_mark(self) -> str | None:
         """What is wrong in the test's marks; None if we can read them. Most other properties raise that error."""
         try:
+            self._check_scenario()
             _ = self.not_applicable or self.declared
         except pytest.UsageError as error:
             return str(error)

@@ -21,8 +21,7 @@ from pytest_pveha.terms.production import GUEST_TRIALS
 from pytest_pveha.terms.updates import DONE, EVERY, FINISHED, FIRST, STEPS, TO_REPAIR
 from pytest_pveha.terms.versions import version_numbers
 
-POWER_LOSS: Final = "nodes/test_power_loss.py"
-TESTS: Final = (STEPS, POWER_LOSS)
+TESTS: Final = (STEPS, "nodes/test_power_loss.py")
 """The files of the suites that an update runs, unless it renews the record."""
 
 _ON_BOTH_RELEASES: Final = (

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.acceptance.advice import next_steps
+from pytest_pveha.acceptance.counting.site_as_seen import OUR_RESTORE
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.proving_runs import AdvisedStatus, with_proving_runs
 from pytest_pveha.acceptance.record import combine
@@ -18,18 +19,37 @@ from pytest_pveha.acceptance.rows import Record
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.inventory.objectives import as_json
-from pytest_pveha.judge.classic import CLASSICS, named_like
+from pytest_pveha.judge.classic import classic_of
 from pytest_pveha.logbook.evidence.manifest import INCIDENT, write_manifest
 from pytest_pveha.logbook.rules import RULES
+from pytest_pveha.logbook.upgrade.scenarios import scenario_by_path
 from pytest_pveha.run.present import PresentSite
+from pytest_pveha.terms.pytest_ids import without_target
+from pytest_pveha.terms.scenarios import PARTS
 from tests.support.journal_builder import TEST, Entry, accepted_run, changed, run_open, seen
 from tests.unit.results.history.test_coverage import sealed
 
 POWER = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
-OTHERS = [{"id": f"suites/{path}", "reason": "not here"} for one in CLASSICS for path in one.tests if path not in POWER]
+RESTORE = OUR_RESTORE.removeprefix("suites/")
+OTHERS = [
+    {"id": f"suites/{path}", "reason": "not here"}
+    for path in (
+        "nodes/test_clean_reboot.py::test_clean_reboot",
+        "quorum/test_partition.py::test_minority_stops_before_majority_starts",
+        "quorum/test_partition.py::test_node_without_device_and_peer_stops",
+        "quorum/test_partition.py::test_even_split_has_one_winner",
+        "storage/test_osd_failure.py::test_killed_osd_comes_back",
+        RESTORE,
+        "nodes/test_failback.py::test_failback",
+    )
+]
 NOW = datetime(2026, 2, 1, 12, tzinfo=UTC)
 NODES = ("pve1", "pve2", "pve3")
 FOUND = {"nodes": dict.fromkeys(NODES, "online"), "guests": {"vm:101": "running@pve1", "vm:102": "running@pve1"}}
+
+
+def restore_test(sid: str) -> str:
+    return f"{OUR_RESTORE}[{sid}]"
 
 
 def advised_record(reports: Path, status: Status) -> Record:
@@ -88,8 +108,9 @@ class Lab:
         entries = []
         played = changed(accepted_run(), "audit", answer=audit)[2:]
         played = changed(played, "test.open", roles={role: "pve1"})
-        if classic := named_like(test or ""):
-            fault = fault or classic.faults[0]
+        scenario = opened.get("scenarios", {}).get(without_target(test or "")) or scenario_by_path(test)
+        if classic_of(scenario):
+            fault = fault or PARTS[scenario].faults[0]
         if fault not in ("", "power-cut"):
             about = {"proves": fault, "of": [guest if fault == "guest-restored" else "pve1"]}
             if fault == "daemon-killed":  # its watchdog resets the node
@@ -121,7 +142,9 @@ class Lab:
         verdict = json.loads((folder / "verdict.json").read_bytes())
         if spare or judged:
             production = {"production": {"mode": "spare", "test_guests": [guest]}} if spare else {}
-            (folder / "verdict.json").write_text(json.dumps(verdict | production | dict(judged or {})))
+            amended = verdict | production | dict(judged or {})
+            amended["tests"] = [{"scenario": scenario_by_path(test["id"]), **test} for test in amended["tests"]]
+            (folder / "verdict.json").write_text(json.dumps(amended))
             write_manifest(folder)
         self._runs.append({"run": name, "verdict": verdict["verdict"]})
         return folder

@@ -5,7 +5,6 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.proving_runs import ProvingRun, with_proving_runs
 from pytest_pveha.acceptance.repetition import due_steps
 from pytest_pveha.acceptance.requirements import by_name
@@ -16,7 +15,7 @@ from pytest_pveha.results.history.agenda import Agenda
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.staging.trials.hardware import HardwareTrial
 from pytest_pveha.terms.completeness import Kind
-from tests.unit.acceptance.conftest import NODES, POWER, Lab
+from tests.unit.acceptance.conftest import NODES, POWER, Lab, restore_test
 from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, SEEN, answers, booted, spared, turn, turns
 from tests.unit.acceptance.test_updated_packages import software
 

@@ -2,12 +2,11 @@
 
 import pytest
 
-from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.handles.backup.backups import Contents
 from pytest_pveha.handles.guests.guest_devices import boot_settings, hardware
 from pytest_pveha.terms.boot_settings import BOOT_VOLUME, BOOT_VOLUME_SIZE, changed_settings
 from pytest_pveha.terms.completeness import State
-from tests.unit.acceptance.conftest import Lab
+from tests.unit.acceptance.conftest import Lab, restore_test
 from tests.unit.acceptance.test_changing_site import web_now
 from tests.unit.acceptance.test_completeness import BACKUP, SEEN, answers, due, open_, spared, turn, turns
 

@@ -7,9 +7,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.acceptance.counting.forecasts import _of_the_same_guest
-from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.hooks.acceptance_record import foresee_record
-from pytest_pveha.judge.classic import RESTORE
 from pytest_pveha.logbook.evidence.manifest import MANIFEST
 from pytest_pveha.logbook.journal import read
 from pytest_pveha.logbook.kinds import GuestOutlook
@@ -17,7 +15,7 @@ from pytest_pveha.run.present import HaGuest
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.found_guests import UNDER_HA, FoundGuest, found_to_json
-from tests.unit.acceptance.conftest import NODES, OTHERS, Lab
+from tests.unit.acceptance.conftest import NODES, OTHERS, RESTORE, Lab, restore_test
 from tests.unit.acceptance.test_completeness import (
     BACKUP,
     QUICK,

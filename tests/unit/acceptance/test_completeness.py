@@ -9,7 +9,6 @@ import pytest
 from pytest_pveha import __version__
 from pytest_pveha.acceptance.advice import after_run
 from pytest_pveha.acceptance.document import document
-from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.repetition import DueRun, due_run
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UsageError
@@ -23,7 +22,7 @@ from pytest_pveha.terms import left_out
 from pytest_pveha.terms.completeness import Completeness, Kind, State
 from pytest_pveha.terms.finding import Finding
 from tests.support.journal_builder import Entry
-from tests.unit.acceptance.conftest import NODES, NOW, OTHERS, POWER, Lab
+from tests.unit.acceptance.conftest import NODES, NOW, OTHERS, POWER, Lab, restore_test
 from tests.unit.acceptance.test_record import KILLED, relaxed
 
 QUICK = "pveha run lab.yml --preset quick"

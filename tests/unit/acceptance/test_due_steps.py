@@ -6,7 +6,6 @@ from unittest.mock import MagicMock
 import pytest
 
 from pytest_pveha.acceptance import next_runs
-from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.repetition import DueRun, due_run, due_steps
 from pytest_pveha.hooks import session
 from pytest_pveha.hooks.pinned_tests import PinnedTests
@@ -21,7 +20,7 @@ from pytest_pveha.run.selection.result import Selection
 from pytest_pveha.run.selection.suite_test import Pin
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.left_out import NODE_NOT_GRANTED
-from tests.unit.acceptance.conftest import NODES, POWER, Lab
+from tests.unit.acceptance.conftest import NODES, POWER, Lab, restore_test
 from tests.unit.acceptance.test_completeness import (
     BACKUP,
     CONSENT,

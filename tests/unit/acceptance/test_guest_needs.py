@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from pytest_pveha.acceptance.proving import gaps
-from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.proving_runs import AdvisedRequirement, ProvingRun
 from pytest_pveha.acceptance.repairs import repairs
 from pytest_pveha.acceptance.repetition import due_steps
@@ -16,7 +15,7 @@ from pytest_pveha.acceptance.untested import rows
 from pytest_pveha.logbook.kinds import GroupBoot, GuestOutlook, RecoveryTimes, Services, Timed
 from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.terms.completeness import Kind, State
-from tests.unit.acceptance.conftest import NODES, NOW, POWER, Lab
+from tests.unit.acceptance.conftest import NODES, NOW, POWER, Lab, restore_test
 from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, UNTIMED, answers, restored, spared, turns
 from tests.unit.judge.test_needs import FAILOVERS, NAS, copy, lacking, merged, restart
 

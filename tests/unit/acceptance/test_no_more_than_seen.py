@@ -10,13 +10,12 @@ from pytest_pveha.acceptance.document import NOT_TESTED, WHO_ALLOWED, document
 from pytest_pveha.acceptance.page_one import page_one
 from pytest_pveha.acceptance.pdf import pdf
 from pytest_pveha.acceptance.rows import Record, ResultRow, Untested, WarningRow
-from pytest_pveha.judge.classic import RESTORE
 from pytest_pveha.judge.stored_tests import Phase
 from pytest_pveha.logbook.kinds import RecordedConsent, Timed
 from pytest_pveha.run.opening import recorded_consent
 from pytest_pveha.terms.finding import Code
 from pytest_pveha.terms.verdicts import Outcome
-from tests.unit.acceptance.conftest import OTHERS, POWER, Lab
+from tests.unit.acceptance.conftest import OTHERS, POWER, RESTORE, Lab
 from tests.unit.acceptance.test_completeness import CONSENT, answers
 from tests.unit.acceptance.test_files import pages
 
@@ -108,7 +107,8 @@ def test_passed_steps_share_a_sentence_and_a_stale_one_keeps_its_row(lab: Lab) -
 def test_untested_failures_are_listed_with_their_targets(lab: Lab) -> None:
     lab.run()
     second_failure = Untested("suites/combined/test_during_recovery.py::test_a_guest_dies_meanwhile[other-1]", "")
-    assert table(replace(lab.combined(), never_tested=[second_failure]), NOT_TESTED) == [
+    marks = {second_failure.id.partition("[")[0]: "power-cut/second-failure"}
+    assert table(replace(lab.combined(), never_tested=[second_failure], marks=marks), NOT_TESTED) == [
         ["A power cut.", "pve2, pve3"],
         ["A second failure during a recovery.", "the cluster"],
         [

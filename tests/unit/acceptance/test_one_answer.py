@@ -31,7 +31,6 @@ from tests.oracle import pages
 from tests.unit.acceptance.conftest import NODES, NOW, Lab, advised_record
 from tests.unit.acceptance.test_completeness import answers, turn, turns
 
-DENIAL = "not proven yet</span> The cluster survives the sudden"
 SECTION = "=== acceptance record ==="
 
 
@@ -100,7 +99,6 @@ def test_the_oracle_notices_each_page_that_differs(lab: Lab) -> None:
         (ended.run / "summary.md", "| passed |", "| not passed yet |", "pages-differ"),
         (ended.run / "summary.md", "You allow 5 min", "You allow 6 min", "pages-differ"),
         (ended.run / "report.html", "acceptance/last/", "acceptance/other/", "pages-differ"),
-        (ended.run / "report.html", "proven</span> The cluster survives the sudden", DENIAL, "pages-differ"),
         (lab.reports / "index.html", "</span> Accepted</span> <div>", "</span> Rejected</span> <div>", "pages-differ"),
         (ended.record / "acceptance.json", '"expected": [', '"expected": [0, 999, ', "untrue-answer"),
     ]
@@ -117,9 +115,10 @@ def test_a_classic_test_that_an_earlier_run_proved_is_proven_in_a_run_that_could
     lab.run()
     lab.run(test=None)
     _, verdict, environment = last_run(lab)
-    alone, with_the_site = (summarise(StoredRun.read(verdict, known)).results[0] for known in ({}, environment))
-    assert (alone.word, with_the_site.word) == ("not proven yet", "proven")
-    assert "earlier run" in with_the_site.note
+    assert summarise(StoredRun.read(verdict)).results == ()
+    (row,) = summarise(StoredRun.read(verdict, environment)).results
+    assert row.word == "proven"
+    assert "earlier run" in row.note
 
 
 @pytest.mark.parametrize(("rto", "title"), [("5 min", "Accepted"), ("2 min", "Rejected")])

@@ -8,14 +8,13 @@ import pytest
 
 from pytest_pveha.acceptance import new_outages
 from pytest_pveha.acceptance.incidents import JournalSearch, outage_row
-from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.incident import live, stored
 from pytest_pveha.incident.boots import Boot, NodeLogs
 from pytest_pveha.incident.outages import Incident
 from pytest_pveha.inventory import load
 from pytest_pveha.logbook.evidence.manifest import INCIDENT, write_manifest
 from tests.simulated.cli.incident.incident_kit import Row, examined, kinds, part
-from tests.unit.acceptance.conftest import Lab
+from tests.unit.acceptance.conftest import Lab, restore_test
 from tests.unit.acceptance.test_completeness import BACKUP, due, open_, spared, turns
 from tests.unit.acceptance.test_start_tasks import LATER, TESTED
 

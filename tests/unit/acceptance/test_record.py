@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.acceptance.counting.newest_results import SiteResults
 from pytest_pveha.acceptance.document import document
 from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.terms import left_out
@@ -261,8 +260,9 @@ def test_an_analysis_that_was_never_sealed_is_no_damaged_evidence(lab: Lab) -> N
     assert (record["incidents"], record["unusable"]) == ([], [])
 
 
-def test_a_classic_test_without_a_result_says_what_stopped_it() -> None:
-    path = "nodes/test_failback.py::test_failback"
-    never = {f"suites/{path}[crm-master]": "preset quick", f"suites/{path}[other-1]": "a trial failed"}
-    assert SiteResults(never=never).why_never(path) == "preset quick"
-    assert SiteResults(never=never, selected={f"suites/{path}[other-1]"}).why_never(path) == "a trial failed"
+def test_a_classic_test_without_a_result_says_what_stopped_it(lab: Lab) -> None:
+    unselected = [{"id": POWER.replace("other-1", "crm-master"), "reason": "preset quick"}]
+    lab.run(test=None, selected=[], not_selected=unselected)
+    assert lab.status().evidence.why_never("power-cut/one-node") == "preset quick"
+    lab.run(test=None, not_selected=unselected)
+    assert lab.status().evidence.why_never("power-cut/one-node").startswith("the test didn't run")

@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 
 from pytest_pveha.acceptance.advice import next_steps
-from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.repairs import repairs
 from pytest_pveha.faults.safety.objections.backups import NO_MEMORY, NO_SPACE
 from pytest_pveha.logbook.kinds import GuestOutlook
@@ -17,7 +16,7 @@ from pytest_pveha.run.evacuations import NO_ROOM, STOPS_NOT_GRANTED
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.repairs import Repair, command
-from tests.unit.acceptance.conftest import Lab
+from tests.unit.acceptance.conftest import Lab, restore_test
 from tests.unit.acceptance.test_completeness import (
     BACKUP,
     CONSENT,

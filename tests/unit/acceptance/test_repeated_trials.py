@@ -2,10 +2,9 @@
 
 import pytest
 
-from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.repetition import due_steps
 from pytest_pveha.run.present import HaGuest
-from tests.unit.acceptance.conftest import OTHERS, POWER, Lab
+from tests.unit.acceptance.conftest import OTHERS, POWER, Lab, restore_test
 from tests.unit.acceptance.test_completeness import (
     BACKUP,
     QUICK,

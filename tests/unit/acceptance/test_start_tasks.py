@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from pytest_pveha.acceptance.answer import signed_times
-from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.handles.cluster.tasks import RecentTask
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.logbook.kinds import GuestOutlook
@@ -16,7 +15,7 @@ from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.run.forecast.node_loss import TimedOutcome
 from pytest_pveha.run.forecast.outlook import _waits, longest_starts
 from pytest_pveha.terms.completeness import State
-from tests.unit.acceptance.conftest import Lab
+from tests.unit.acceptance.conftest import Lab, restore_test
 from tests.unit.acceptance.test_changing_site import web_now
 from tests.unit.acceptance.test_completeness import BACKUP, answers, booted, due, open_, spared, turn, turns
 

@@ -6,11 +6,10 @@ from typing import Any
 import pytest
 
 from pytest_pveha.acceptance.changes import Versions
-from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.watched_packages import CEPH_DAEMONS, PACKAGES, REOPENS_ONLY, Proofs
-from tests.unit.acceptance.conftest import NODES, Lab
+from tests.unit.acceptance.conftest import NODES, Lab, restore_test
 from tests.unit.acceptance.test_completeness import BACKUP, answers, passed, spared, turn
 from tests.unit.acceptance.test_what_counts import REBOOT
 

@@ -10,7 +10,6 @@ from pytest_pveha.acceptance.concessions import relaxed
 from pytest_pveha.acceptance.document import NODE_TIMES, document
 from pytest_pveha.acceptance.model import READY
 from pytest_pveha.acceptance.overview import standing
-from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.proving_runs import ProvingRun, with_proving_runs
 from pytest_pveha.acceptance.requirements import ANYTHING, evaluate
 from pytest_pveha.acceptance.status import LAST_LOOK
@@ -28,7 +27,7 @@ from pytest_pveha.terms import refusals
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import UNDER_HA, WITHOUT_HA, FoundGuest, found_to_json
-from tests.unit.acceptance.conftest import NODES, NOW, OTHERS, POWER, Lab
+from tests.unit.acceptance.conftest import NODES, NOW, OTHERS, POWER, Lab, restore_test
 from tests.unit.acceptance.test_changing_site import ISO, web_now
 from tests.unit.acceptance.test_completeness import (
     BACKUP,

@@ -5,7 +5,6 @@ from typing import Any
 import pytest
 
 from pytest_pveha.acceptance.advice import next_steps
-from pytest_pveha.acceptance.proving.restores import restore_test
 from pytest_pveha.acceptance.proving_runs import ProvingRun
 from pytest_pveha.acceptance.repetition import due_run, due_steps
 from pytest_pveha.acceptance.requirements import ANYTHING
@@ -21,7 +20,7 @@ from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.verdicts import COME_BACK
 from tests.support.journal_builder import Entry
-from tests.unit.acceptance.conftest import NODES, OTHERS, POWER, Lab
+from tests.unit.acceptance.conftest import NODES, OTHERS, POWER, Lab, restore_test
 from tests.unit.acceptance.test_completeness import (
     BACKUP,
     CONSENT,

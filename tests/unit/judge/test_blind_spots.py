@@ -142,7 +142,7 @@ def test_an_agent_is_not_down_while_its_node_runs_outside_the_cluster(
 def test_a_reboot_has_the_time_that_users_felt() -> None:
     test = facts(*probed(VICTIM, (0, 412)))
     test.claims = [replace(test.claims[0], measure="time_after_return", params={"node": "pve1"})]
-    row = replace(judged(test), id=f"suites/{classic.CLASSICS[0].tests[0]}")
+    row = replace(judged(test), scenario="reboot/clean")
     reboot = classic.results([row])[0]
     assert (reboot.claim.figure, reboot.felt.figure) == ("11.6 s", "6 min 52 s")
 

@@ -12,12 +12,11 @@ from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.kinds import ClaimLine
-from pytest_pveha.run.planning import catalogue
-from pytest_pveha.terms.pytest_ids import is_named
+from pytest_pveha.terms.scenarios import PARTS
 from tests.corpus.journals import journal
 
-MINORITY, WITHOUT_DEVICE, SPLIT = CLASSICS[2].tests
-LINK = "quorum/test_link_loss.py::test_loss_of_a_link_everywhere"
+MINORITY, WITHOUT_DEVICE, SPLIT = CLASSICS[2].parts
+LINK = "network-loss/link"
 
 
 @cache
@@ -25,14 +24,13 @@ def stored(name: str) -> dict[str, ClassicOutcome]:
     return {result.classic.id: result for result in results(judge(journal(name)).tests)}
 
 
-def had(path: str, verdict: str, *claims: Claim) -> JudgedTest:
-    return JudgedTest(f"suites/{path}", verdict=verdict, reason="so it was", claims=claims)
+def had(part: str, verdict: str, *claims: Claim) -> JudgedTest:
+    return JudgedTest(part, verdict=verdict, reason="so it was", claims=claims, scenario=part.partition("[")[0])
 
 
-def test_the_table_names_tests_and_measures_that_exist() -> None:
-    known = [f"suites/{test.id}" for test in catalogue.tests()]
-    paths = [path for classic in CLASSICS for path in (*classic.tests, *classic.related, *classic.besides)]
-    assert [path for path in paths if not any(is_named(path, test) for test in known)] == []
+def test_the_table_names_parts_and_measures_that_exist() -> None:
+    parts = {part for classic in CLASSICS for part in (*classic.parts, *classic.related, *classic.companions)}
+    assert parts <= PARTS.keys()
     assert {measure for classic in CLASSICS for measure in classic.measures} <= MEASURES.keys()
 
 
@@ -81,13 +79,13 @@ def test_the_worst_result_counts(tests: dict[str, str], shown: str) -> None:
     [([], Caveat.NO_REBUILD.sentence), (["not proven"], Caveat.NO_REBUILD.sentence), (["accepted"], "")],
 )
 def test_an_osd_failure_is_green_only_if_a_rebuild_started(rebuilds: list[str], note: str) -> None:
-    (killed,), (lost,) = CLASSICS[3].tests, CLASSICS[3].besides
+    (killed,), (lost,) = CLASSICS[3].parts, CLASSICS[3].companions
     tests = [had(lost, "accepted", Claim("rebuilt", verdict=verdict)) for verdict in rebuilds]
     assert results([had(killed, "accepted"), *tests])[3].note == note
 
 
 def test_the_figure_of_a_row_is_the_worst_of_all_its_tests() -> None:
-    (killed,), (lost,) = CLASSICS[3].tests, CLASSICS[3].besides
+    (killed,), (lost,) = CLASSICS[3].parts, CLASSICS[3].companions
     short, long = (Claim("write_stall", verdict="accepted", low=2, high=high, objective=60) for high in (2.9, 4.1))
     assert results([had(killed, "accepted", short), had(lost, "accepted", long)])[3].worst is long
 

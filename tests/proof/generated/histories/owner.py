@@ -45,6 +45,7 @@ from pytest_pveha.api import downtime
 
 
 @pytest.mark.roles("other")
+@pytest.mark.scenario("power-cut/one-node")
 def test_power_loss_of_one_node(victim, residents, clean_reboot, run, objectives):
     """Our guests return after their node was down."""
     run.claim(downtime(residents), at_most=objectives.rto)

@@ -79,7 +79,7 @@ def test_only_the_first_node_is_fenced_by_default(asked, fenced):
 
         def __init__(self, node=""):
             self.params = {"node": node}
-            self.place = STEPS if node else turns.POWER_LOSS
+            self.place = STEPS if node else turns.TESTS[1]
 
         def barred_from(self, node):
             return False

@@ -15,7 +15,7 @@ from pytest_pveha.hooks.update import UpdateSession
 from pytest_pveha.logbook.open_runs import awaited_node
 from pytest_pveha.run.evacuations import Evacuations
 from pytest_pveha.run.update.request import UpdateRequest
-from pytest_pveha.run.update.turns import POWER_LOSS
+from pytest_pveha.run.update.turns import TESTS
 from pytest_pveha.sim.defects.site import Site
 from pytest_pveha.staging.moves.changes import Moved, Stopped, line_of
 from pytest_pveha.staging.provision.layout import lay_out
@@ -158,7 +158,7 @@ def test_the_only_updated_node_gets_a_test_guest_when_an_update_continues():
     ],
 )
 def test_only_a_fence_that_never_began_may_be_missing(fixture, verdict, stops):
-    place = STEPS if fixture == "update" else POWER_LOSS
+    place = STEPS if fixture == "update" else TESTS[1]
     session = UpdateSession(None, None, UpdateRequest(), None)
     run = SimpleNamespace(verdict_of=lambda test: {"verdict": verdict, "reason": "why"}, dirty=False)
     session._rollout = SimpleNamespace(run=run)

@@ -9,7 +9,6 @@ from pytest_pveha.results.report.badges import badge
 from pytest_pveha.results.report.controls import frameworks, supported
 from pytest_pveha.results.report.values import read_verdict
 from pytest_pveha.run.planning import catalogue
-from pytest_pveha.terms.pytest_ids import is_named
 from tests.support import report_samples as samples
 from tests.support.report_samples import report_html
 from tests.unit.results.report.test_html import Page
@@ -20,7 +19,7 @@ CONTROLS = list(chain.from_iterable(framework.controls for framework in framewor
 def test_every_scenario_and_question_exists() -> None:
     """Each requirement names tests of the suites and questions of the site's owner."""
     known = [f"suites/{test.id}" for test in catalogue.tests()]
-    assert all(any(is_named(path, test) for test in known) for control in CONTROLS for path in control.tests)
+    assert all(any(f"/suites/{path}" in test for test in known) for control in CONTROLS for path in control.tests)
 
 
 def test_every_requirement_is_complete() -> None:

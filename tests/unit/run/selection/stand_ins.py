@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from types import SimpleNamespace
 from typing import Any
 
+from pytest_pveha.logbook.upgrade.scenarios import scenario_by_path
 from pytest_pveha.run.plan import PlannedTest
 from pytest_pveha.run.selection.suite_test import Pin
 from pytest_pveha.scenario.destructive_marker import Declared
@@ -17,6 +18,7 @@ def stand_in(
     """A test with that marker. ``more`` are its other attributes."""
     known = {
         "id": "test",
+        "scenario": scenario_by_path(more.get("id")),
         "event": None,
         "pin": Pin(),
         "group": (),

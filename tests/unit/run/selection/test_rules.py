@@ -5,6 +5,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+from pytest_pveha.logbook.upgrade.scenarios import scenario_by_path
 from pytest_pveha.results.history import History
 from pytest_pveha.run.selection import acceptance, preset
 from pytest_pveha.run.selection.given import Given, Request
@@ -30,6 +31,7 @@ class Candidate:
         vars(self).update(vars(stand_in(Declared(breaks=(kind,)), params)))
         self.id = f"suites/{place}[{target}]"
         self.place = place
+        self.scenario = scenario_by_path(self.id)
         self.role = params.get("victim", "")
         self.item = SimpleNamespace(path=SUITES / place.partition("::")[0])
         self.event = f"{event}[{target}]" if event else None
@@ -53,6 +55,15 @@ def selected(lab: Lab, request: Request, without_room: Any = None) -> tuple[list
     look: Any = SimpleNamespace(history=History(), busy_nodes=set(), without_room=lambda tests: without_room or {})
     selection = select(ALL, Given(request, lab.inventory(), look))
     return list(selection.tests), {row["id"]: row["finding"]["code"] for _, row in selection.left_out}
+
+
+def test_a_preset_chooses_a_renamed_test_by_its_mark(tmp_path: Path) -> None:
+    loss = Candidate("ours/test_dark.py::test_dark", "power-cut", victim="other-1")
+    loss.scenario = "power-cut/one-node"
+    hang = Candidate("ours/test_dark.py::test_stuck", "isolation", victim="other-1")
+    hang.scenario = "watchdog"
+    tests: Any = [loss, hang]
+    assert preset.outside(tests) == acceptance.outside(tests) == [hang]
 
 
 def test_an_acceptance_gets_each_power_loss_each_restore_and_the_own_tests(tmp_path: Path) -> None:
