@@ -135,6 +135,7 @@ ANSWERS: dict[str, Point] = {
     "uplink": _point("whether the card behind the node's bridge has a link", "node"),
     "bridges": _point("the bridges that the node has", "node"),
     "bridge_mtu": _point("the MTU of the node's first bridge", "node"),
+    "own_vlans": _point("the VLANs that the guest tags itself on its first NIC", "guest"),
     "routed": _point("whether that network of guests passes no frames between nodes; 0: no VLAN", "bridge", "vlan"),
     "lldp_switches": _point("the switch that lldpd sees behind each NIC of the node; empty: it has no lldpd", "node"),
     "bond_mode": _point("the mode of a bond, such as balance-rr", "bond"),

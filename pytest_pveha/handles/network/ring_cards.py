@@ -143,6 +143,12 @@ class RingWiring:
         """Return whether the bridge reaches other nodes by VXLAN, as a VNet of a VXLAN or EVPN zone does."""
         return any(self.kind(link) == "vxlan" for link in self._all_below(bridge))
 
+    def untagged_vlan(self, bridge: str) -> int | None:
+        """Return the VLAN in which a VLAN-aware bridge carries its guests' untagged frames; None for any other link."""
+        if self.kind(bridge) != "bridge" or not self._settings(bridge).get("vlan_filtering"):
+            return None
+        return int(self._settings(bridge).get("vlan_default_pvid", 1))
+
     def would_divert(self, bridge: str, vlan: int) -> bool:
         """Return whether a guest with that tag would take the VLAN's frames away from the bridge's other guests."""
         is_plain = self.kind(bridge) == "bridge" and not self._settings(bridge).get("vlan_filtering")

@@ -3,8 +3,9 @@
 ``judge/shown_on_nodes.py`` decides the same afterwards, from what the run has observed.
 """
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.kinds import Trial
@@ -154,6 +155,12 @@ def unseen_needs(
         restarts.update(evacuation.restarts)
 
     by_sid = {guest.sid: guest for guest in guests}
+    untried = list(untried)
+    # the VLANs that a guest tags itself may be missing from its configuration
+    networks = Counter(sid for trial in untried if trial.what == "network" for sid in trial.guests)
+    for guest in guests:
+        if networks[guest.sid] > 1:
+            by_sid[guest.sid] = replace(guest, has_several_networks=True)
     for trial in untried:
         for sid in trial.guests:
             if sid not in by_sid:

@@ -97,7 +97,7 @@ class NetworkTrial(PlannedTrial):
         The networks are read anew, because a reboot may have changed a node's bridges.
         """
         macs = {port.mac for network in self.announced for port in network.ports.values()}
-        networks = [network.limited_to(macs) for network in networks_of(trial_run.survey)]
+        networks = [network.limited_to(macs) for network in networks_of(trial_run.survey, self.announced)]
         if node is None:
             yield from self.remains  # the networks that no trial covers
         known_gaps = {gap.subject for gap in self.remains}

@@ -11,10 +11,11 @@ from typing import Final, NamedTuple
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import Rules
 from pytest_pveha.handles.guests import guest_process
-from pytest_pveha.handles.guests.guest_devices import WIDEST_TRUNK, NicLink, hardware
+from pytest_pveha.handles.guests.guest_devices import WIDEST_TRUNK, Hardware, NicLink, hardware
 from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.failover.placement import after_one_failure
 from pytest_pveha.passes import one_pass
+from pytest_pveha.staging.trials.own_vlans import with_own_vlans
 from pytest_pveha.staging.trials.survey import TrialSurvey
 from pytest_pveha.staging.trials.unused_networks import unused_networks
 
@@ -65,10 +66,10 @@ class GuestNetwork:
         return replace(self, ports=ports, left_out={**self.left_out, **new})
 
 
-def networks_of(survey: TrialSurvey) -> list[GuestNetwork]:
-    """Return production's networks on the nodes that may run test guests."""
+def networks_of(survey: TrialSurvey, announced: Collection[GuestNetwork] = ()) -> list[GuestNetwork]:
+    """Return production's networks on the nodes that may run test guests. ``announced`` are those of the plan."""
     with one_pass(survey.site.clock):
-        reading = _Reading(survey)
+        reading = _Reading(survey, announced)
     links = {link for devices in reading.hardware.values() for link in devices.links}
     return [network for link in sorted({*links, *reading.unused}) if (network := reading.network(link))]
 
@@ -106,7 +107,7 @@ def _counted_while_down(survey: TrialSurvey) -> set[str]:
 
 
 class _Reading:
-    def __init__(self, survey: TrialSurvey) -> None:
+    def __init__(self, survey: TrialSurvey, announced: Collection[GuestNetwork]) -> None:
         """Read the guests' NICs and nodes, the nodes' bridges, and where HA may recover each guest."""
         site = survey.site
         state = survey.facts.state
@@ -118,6 +119,8 @@ class _Reading:
         down = state.guests.keys() - self._homes.keys()
         for sid in sorted(_counted_while_down(survey) & down):
             self.hardware[sid], self._homes[sid] = hardware(survey.configured[sid]), state.guests[sid].node
+        planned = [(str(network.link), network.guests.keys()) for network in announced]
+        self.hardware = with_own_vlans(survey, self.hardware, self._homes, planned)
         self._cluster = site.cluster.membership().cluster
         self._allowed = survey.nodes
         self._rules = state.ha.rules
@@ -171,7 +174,7 @@ class _Reading:
             left_out=left_out,
             mtu_is_set=any((link.bridge, mtu) in self.hardware[sid].mtus for sid in guests),
             meant_to_span=meant_to_span,
-            gateways=_likely_gateways(self._survey, link, guests) if meant_to_span else (),
+            gateways=_likely_gateways(self._survey, link, guests, self.hardware) if meant_to_span else (),
         )
 
     def _without_uplink(self, link: NicLink) -> GuestNetwork | None:
@@ -233,7 +236,9 @@ def _kept_together(rules: Rules, sids: Collection[str]) -> bool:
     return len(sids) > 1 and any(bundle.issuperset(sids) for bundle in bundles)
 
 
-def _likely_gateways(survey: TrialSurvey, link: NicLink, guests: Mapping[str, str]) -> list[str]:
+def _likely_gateways(
+    survey: TrialSurvey, link: NicLink, guests: Mapping[str, str], devices: Mapping[str, Hardware]
+) -> list[str]:
     """Return the IPv4 gateways in these guests' configurations, then the first and last address of their subnets.
 
     A wrong guess does no harm, because only an address that responds counts.
@@ -241,7 +246,7 @@ def _likely_gateways(survey: TrialSurvey, link: NicLink, guests: Mapping[str, st
     configured = list[str]()
     guest_addresses = list[IPv4Interface]()
     for sid, node in guests.items():
-        config = survey.production.get(sid, {})  # a guest that is down has no address
+        config = devices[sid].config if sid in survey.production else {}  # a guest that is down has no address
         for key, nic in config.items():
             if link in hardware({key: nic}).links:
                 cloud_init = config.get(key.replace("net", "ipconfig"), "")

@@ -24,6 +24,7 @@ from pytest_pveha.staging.healing.home_trial import passed_networks
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.provision.batches import Batch
 from pytest_pveha.staging.trials import frames
+from pytest_pveha.staging.trials.baseline import still_required
 from pytest_pveha.staging.trials.frames import NetworkTrial
 from pytest_pveha.staging.trials.received_frames import lost_by_move
 from pytest_pveha.staging.trials.survey import TrialSurvey
@@ -233,6 +234,40 @@ def test_a_tag_on_a_plain_bridge_would_cut_off_the_nodes_own_vlan(aware, own, cu
 
 def firewall(trunks):
     return guest(102, node="pve1", ha=True, **with_nic(f"trunks={trunks},bridge=vmbr0"))
+
+
+def tag_itself(cluster, *vlans):
+    cluster.sim.replace("own_vlans", lambda _, one: vlans if one.vmid == 102 else ())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("lacking", [[], ["pve3"]])
+def test_the_vlans_that_a_guest_tags_without_trunks_are_tried(lacking):
+    cluster = Cluster(guest(102, node="pve1", ha=True), vlan_aware=True)
+    tag_itself(cluster, 30, 40)
+    guests = {str(network.link): list(network.guests) for network in cluster.plan().announced}
+    assert guests == {PLAIN: ["vm:101", "vm:102"], VLAN: ["vm:102"], "vmbr0 VLAN 40": ["vm:102"]}
+    drop_vlan(cluster.sim, *lacking)
+    assert cluster.not_passed() == {(VLAN, node): "failed" for node in lacking}
+    assert lost_by_move(cluster.results, "vm:102", "pve1", "pve3") == [VLAN] * len(lacking)
+
+
+def test_an_untagged_guest_on_a_vlan_aware_bridge_has_one_network():
+    planned = Cluster(vlan_aware=True).plan()
+    assert [str(network.link) for network in planned.announced] == [PLAIN]
+    assert planned.remains == ()
+
+
+@pytest.mark.slow
+def test_a_vlan_is_still_tried_when_the_bridge_has_forgotten_it():
+    cluster = Cluster(guest(102, node="pve1", ha=True), vlan_aware=True)
+    tag_itself(cluster, 30)
+    planned = cluster.plan()
+    tag_itself(cluster)
+    assert cluster.not_passed(planned=planned) == {}
+    assert VLAN in {result.subject for result in still_required(cluster.played.site, cluster.results)}
+    drop_vlan(cluster.sim, "pve1")
+    assert cluster.not_passed("pve1") == {(VLAN, "pve1"): "failed"}
 
 
 @pytest.mark.slow

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from pytest_pveha.sim.servers.commands.guest_processes import processes_here
-from pytest_pveha.sim.servers.commands.registry import command
+from pytest_pveha.sim.servers.commands.registry import command, unknown_command
 from pytest_pveha.sim.servers.commands.traffic import ip_link
 from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.generated_files import ROUTER
@@ -56,6 +56,22 @@ def _ip(call: Invocation) -> Result:
         case ["link", "set", "dev", name, "type", "bond", "active_slave", member]:
             return _activate(facts, name, member)
     return Result(255, err=f'Object "{" ".join(words)}" is unknown, try "ip help".\n')
+
+
+@command("bridge")
+def _bridge(call: Invocation) -> Result:
+    """List what the bridges have learned of the guests' first NICs (iproute2, bridge/fdb.c, print_fdb)."""
+    if list(call.args) != ["fdb", "show", "dynamic"]:
+        return unknown_command("bridge", list(call.args))
+    world = call.facts.world
+    lines = []
+    for guest, _ in processes_here(call.facts):
+        nic = bridges.nics(world, guest).get("net0", {})
+        vlans = (nic.get("tag", 1), *world.points.ask("own_vlans", (), guest))
+        tags = [f"vlan {vlan} " for vlan in vlans] if world.spec.vlan_aware else [""]
+        for mac in _MAC.findall(config_of(world, guest).get("net0", "")):
+            lines += [f"{mac.lower()} dev {_card(guest)} {tag}master {nic.get('bridge')} \n" for tag in tags]
+    return Result(out="".join(lines))
 
 
 def _route(facts: NodeFacts, address: str) -> dict[str, str]:

@@ -1,0 +1,63 @@
+"""The VLANs that guests tag themselves, although their configuration doesn't name them. Only reads.
+
+On a VLAN-aware bridge, a NIC without ``tag`` and ``trunks`` may use every VLAN (pve-common, Network.pm, tap_plug).
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+
+from pytest_pveha.handles.guests.guest_devices import Hardware, hardware, nics
+from pytest_pveha.handles.network import learned_vlans
+from pytest_pveha.staging.trials.survey import TrialSurvey
+from pytest_pveha.terms.guest_id import GuestId
+
+
+def with_own_vlans(
+    survey: TrialSurvey,
+    guests: Mapping[str, Hardware],
+    homes: Mapping[str, str],
+    announced: Iterable[tuple[str, Collection[str]]] = (),
+) -> dict[str, Hardware]:
+    """Return the guests' hardware as if ``trunks`` listed the VLANs in which their nodes have heard them.
+
+    A bridge forgets a guest that moves or is silent, so the VLANs of the run's plan and of its trials count too.
+
+    Args:
+        announced: the name of each network of the plan, with its guests.
+    """
+    known = [*announced, *((result.subject, result.guests) for result in survey.earlier if result.what == "network")]
+    open_nics = {sid: _open_nics(survey, guests[sid], node) for sid, node in homes.items()}
+    nodes = sorted({homes[sid] for sid, keys in open_nics.items() if keys})
+    learned = survey.site.nodes.named(nodes).each(learned_vlans.read) if nodes else {}
+    completed = dict(guests)
+    for sid, node in homes.items():
+        config = dict(guests[sid].config)
+        for key, bridge in open_nics[sid].items():
+            heard = learned[node].get((str(GuestId.of(sid).number), key), set())
+            vlans = (heard | _known_vlans(known, sid, bridge)) - {survey.wiring[node].untagged_vlan(bridge)}
+            if vlans:
+                config[key] += f",trunks={';'.join(map(str, sorted(vlans)))}"
+                completed[sid] = hardware(config)
+    return completed
+
+
+def _open_nics(survey: TrialSurvey, guest: Hardware, node: str) -> dict[str, str]:
+    """Return the key and the bridge of each NIC that may use every VLAN."""
+    wiring = survey.wiring.get(node)
+    if wiring is None:
+        return {}
+    bridges = {}
+    for key, nic in nics(guest.config).items():
+        names_its_vlans = nic.link.vlan or nic.trunks
+        if nic.is_connected and not names_its_vlans and wiring.untagged_vlan(nic.link.bridge) is not None:
+            bridges[key] = nic.link.bridge
+    return bridges
+
+
+def _known_vlans(networks: Iterable[tuple[str, Collection[str]]], sid: str, bridge: str) -> set[int]:
+    """Return the guest's VLANs on that bridge, among networks that are named as ``NicLink`` names them."""
+    vlans = set()
+    for name, guests in networks:
+        its_bridge, _, vlan = name.partition(" VLAN ")
+        if sid in guests and its_bridge == bridge and vlan.isdecimal():
+            vlans.add(int(vlan))
+    return vlans
