@@ -43,7 +43,7 @@ def take_mark_of_job(site: Path) -> bool:
 
 
 def says_the_same(old: Path, new: bytes) -> bool:
-    """Return whether that acceptance.json has the same state as the new content. An earlier version's never has."""
+    """Return whether that acceptance.json has the same state as the new content. One that lacks a key hasn't."""
     with suppress(OSError, LookupError):
         return _state(json.loads(old.read_bytes())) == _state(json.loads(new))
     return False

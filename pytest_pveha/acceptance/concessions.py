@@ -233,7 +233,7 @@ class _ClaimKey(NamedTuple):
 def _relaxed_claims(runs: Sequence[SourceRun]) -> Iterator[Relaxed]:
     """Yield each claim whose limit was eased between runs, if one of its figures may miss the old limit.
 
-    This also finds the limits in a test's code, and those that released versions didn't record as objectives.
+    This also finds the limits in a test's code, and those that a run didn't record as objectives.
     """
     previous: dict[_ClaimKey, Claim] = {}
     for run in runs:

@@ -1,15 +1,12 @@
 """Reads the record that a new one continues."""
 
 import re
-from collections.abc import Iterator
 from contextlib import suppress
-from datetime import datetime
 from pathlib import Path
 from typing import Final
 
 from pytest_pveha.acceptance.concessions import conceded
 from pytest_pveha.acceptance.rows import AcceptedGap, EarlierRecord
-from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.evidence import sshsig
@@ -24,27 +21,8 @@ from pytest_pveha.logbook.evidence.manifest import (
     is_plain_file,
 )
 from pytest_pveha.logbook.stored_files import stored_record
-from pytest_pveha.terms.completeness import Completeness, State
 
 RECORD_NAME: Final = re.compile(r"(\d{8}T\d{6}Z)(?:-(\d+))?")
-
-_BY_A_RESTORE: Final = "Only a restore can time its boot without stopping it. "
-_RELEASED_REASONS: Final = {
-    "Nothing can switch a node's power, so": "no-power-control",
-    "HA stops guests for a reboot instead of migrating them": "policy-stops-guests",
-    "Ceph has no place to rebuild a lost OSD.": "no-place-to-rebuild",
-    "No HA guest can be restored.": "nothing-to-restore",
-    "It missed its objective, and the inventory makes that only a warning.": "objective-missed",
-    "Its main figure wasn't measured.": "no-figure",
-    "The consent protects it from all tests.": "node-protected",
-    "The inventory gives it no RTO.": "no-rto",
-    "Its recovery may take ": "may-miss-rto",
-    "It was still booting when we stopped waiting": "boot-unfinished",
-    "It was restarted, but we couldn't see when it was ready.": "boot-unseen",
-    f"{_BY_A_RESTORE}It runs no QEMU guest agent": "no-agent",
-    f"{_BY_A_RESTORE}The inventory allows no restore.": "restore-not-allowed",
-}
-"""Released records have no codes. These beginnings of their sentences each stand for exactly one reason."""
 
 
 def record_folders(site: Path) -> list[Path]:
@@ -73,7 +51,7 @@ def read_record(folder: Path, inventory: InventoryFile) -> EarlierRecord | None:
         content = stored_record(folder)
         if (content["cluster"], content["simulated"]) != (inventory.model.cluster.name, inventory.simulated):
             return None
-        exceptions = tuple(_exceptions(content))
+        exceptions = tuple(map(AcceptedGap.from_json, content["exceptions"]))
         if exceptions and content["key"]:
             _check_signature(folder)
         return EarlierRecord(
@@ -100,15 +78,3 @@ def _check_signature(folder: Path) -> None:
     """Raise OSError or EvidenceError unless the folder's signature fits its manifest."""
     signature, allowed = ((folder / name).read_text(encoding="utf-8") for name in (SIGNATURE, ALLOWED_SIGNERS))
     sshsig.signers((folder / MANIFEST).read_bytes(), signature, allowed)
-
-
-def _exceptions(content: Json) -> Iterator[AcceptedGap]:
-    """Yield a record's exceptions. In a released record, a person gave each on the day of writing."""
-    if "exceptions" in content:
-        yield from map(AcceptedGap.from_json, content["exceptions"])
-        return
-    day = str(datetime.fromisoformat(content["at"]).date())
-    for row in Completeness.from_json(content["completeness"]).requirements:
-        for beginning, reason in _RELEASED_REASONS.items():
-            if row.state is State.EXCEPTED and row.why.startswith(beginning):
-                yield AcceptedGap(row.kind, row.id, row.name, "", reason, day)

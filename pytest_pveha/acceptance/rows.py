@@ -95,7 +95,7 @@ class GuestRow:
     """The oldest run that it rests on."""
 
     def to_json(self) -> dict[str, Any]:
-        """Return the row with its keys in the order of a verdict, as released records have them."""
+        """Return the row with its keys in the order of a verdict."""
         stale = self.forecast.stale
         row: dict[str, Any] = json.loads(json.dumps(self.forecast.row().to_json(), sort_keys=True))
         return row | ({"since": self.since} if stale is None else {"stale": stale})
@@ -322,7 +322,7 @@ class ConsentRow(OfRun):
     """The consent of a run that has disturbed the site."""
 
     recorded: bool
-    """Earlier versions kept only the ticket."""
+    """False if the run has kept only the ticket."""
     granted_by: str | None = None
     ticket: str | None = None
     not_before: str | None = None

@@ -5,7 +5,6 @@ from dataclasses import field
 from functools import cache
 from typing import Any, Final, NamedTuple
 
-from pytest_pveha.judge import old_lines
 from pytest_pveha.judge.records import text
 from pytest_pveha.logbook import kinds
 from pytest_pveha.logbook.shape import Shape, model
@@ -32,7 +31,7 @@ class ListedTest(NamedTuple):
     title: str
     reason: str
     finding: Finding | None
-    """Why the run left it out; None in the journals of the first releases."""
+    """Why the run left it out; None if it was selected."""
 
     @classmethod
     def of(cls, row: kinds.ListedTest) -> ListedTest:
@@ -43,10 +42,9 @@ class ListedTest(NamedTuple):
         return self.finding.code if self.finding else ""
 
     @property
-    def missing_block(self) -> str | None:
-        """The block of the inventory for whose absence it was left out."""
-        block = text(self.finding.fields.get("block")) if self.finding else ""
-        return block or old_lines.missing_block(self.reason)
+    def missing_block(self) -> str:
+        """The block of the inventory for whose absence it was left out; empty for any other reason."""
+        return text(self.finding.fields.get("block")) if self.finding else ""
 
 
 @model

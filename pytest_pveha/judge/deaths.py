@@ -96,7 +96,6 @@ def _api_silences(test: TestFacts, probe: str, begin: int) -> list[_Silence]:
 
     A silence has the last good question (``low``), the moment by which the node was silent (``high``), and its end.
     """
-    is_new_journal = test.watch(probe).patience_ms is not None  # older journals keep the verdict that they had
     silences = []
     previous_streak: Samples | None = None
     for answer, group in groupby(known(test.sampled(probe)), key=lambda streak: streak.answer):
@@ -106,7 +105,7 @@ def _api_silences(test: TestFacts, probe: str, begin: int) -> list[_Silence]:
         if answer == "bad":
             low = begin if previous_streak is None else previous_streak.last
             # by when the node was surely silent
-            high = away_by(previous_streak, first) if is_new_journal else first.first_end
+            high = away_by(previous_streak, first)
             # a gap above the probe's limit leaves the moment of the death unknown
             gap = first.first - low
             silences.append(_Silence(low, high, last.last_end, unasked=gap if gap > test.limit(probe) else 0))

@@ -5,7 +5,6 @@ from dataclasses import replace
 from typing import Final
 
 from pytest_pveha import errors
-from pytest_pveha.judge import old_lines, recorded
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.logbook.kinds import TestClose
 from pytest_pveha.terms import left_out
@@ -147,21 +146,10 @@ def _of_close(test: TestFacts, close: TestClose) -> list[Finding]:
     code = _BY_ERROR.get(error, SKIPPED if outcome == "skipped" else ERROR)
     error_name = error or outcome or "it ended"
     general = _error(error_name, message) if code is ERROR else code(message=message)
-    carried = _carried_by(test, close)
-    if not carried:
+    if not close.findings:
         return [general]
     # the error's class decides the verdict, whatever it carries
-    return [replace(finding, level=general.level, verdict=general.verdict) for finding in carried]
-
-
-def _carried_by(test: TestFacts, close: TestClose) -> list[Finding]:
-    """Return the findings that the test's error carries. In older journals only the failed expectation has them."""
-    carried = list(close.findings)
-    if not carried:
-        for expectation in test.expects:
-            if old_lines.is_about(close, expectation):
-                carried += recorded.of_expectation(expectation)
-    return carried
+    return [replace(finding, level=general.level, verdict=general.verdict) for finding in close.findings]
 
 
 def _error(name: str, message: str) -> Finding:

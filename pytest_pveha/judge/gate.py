@@ -115,8 +115,7 @@ def judge_end(facts: RunFacts, earlier: Sequence[JudgedTest], levels: Levels) ->
 def _unless_left_as_found(facts: RunFacts, warnings: Sequence[Finding]) -> list[Finding]:
     """Return a finding if a finished run with faults didn't compare the site at its end, or found it changed.
 
-    A difference that one of the ``warnings`` names doesn't count. Earlier versions recorded differences without a
-    finding.
+    A difference that one of the ``warnings`` names doesn't count.
     """
     has_finished = facts.close is not None and facts.close.exit_reason == "finished"
     if not has_finished or not facts.faults or facts.changes or facts.opened.scope == WATCH:

@@ -4,7 +4,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.judge import old_plans
 from pytest_pveha.judge.crash import lines_that_count
 from pytest_pveha.judge.heal_harm import harm_by_heals
 from pytest_pveha.judge.records import AlertFacts, FaultRecord, RunFacts, TestFacts
@@ -12,6 +11,7 @@ from pytest_pveha.logbook import kinds
 from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import (
     KINDS,
+    AboutFault,
     AnswerLine,
     AuditLine,
     BackupLine,
@@ -279,8 +279,8 @@ def _add_fault(facts: RunFacts, plan: FaultPlan, test_id: str | None) -> FaultRe
 
 
 def _record_from_plan(plan: FaultPlan, test: str | None) -> FaultRecord:
-    """Return a new record for the planned fault. ``old_plans`` supplies the facts that older journals lack."""
-    about = plan.about or old_plans.about(plan)
+    """Return a new record for the planned fault. One whose plan is missing or damaged may have hit anything."""
+    about = plan.about or AboutFault(of=["the site"])
     return FaultRecord(
         plan.fault,
         plan.type or "fault",

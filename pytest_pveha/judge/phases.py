@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge import old_lines
 from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measured import seconds_down
 from pytest_pveha.judge.measures.durations import recovery
@@ -283,9 +282,6 @@ def _quorum_whole(test: TestFacts, begin: int) -> _Moment | None:
         high = expectation.high
         if low is None or high is None or low > high or high < begin:
             continue
-        is_about_quorum = (
-            expectation.code == WHOLE_QUORUM if expectation.code else old_lines.is_whole_quorum(expectation)
-        )
-        if is_about_quorum and expectation.outcome == "met":
+        if expectation.code == WHOLE_QUORUM and expectation.outcome == "met":
             return _Moment(low, high, "every node's view")
     return None

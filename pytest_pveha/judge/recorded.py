@@ -4,10 +4,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.judge import old_lines
 from pytest_pveha.logbook.kinds import AuditLine, ExpectLine, GateCheck, ListedTest, RunOpen
-from pytest_pveha.terms import expectations
-from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.finding import Code, Finding, literal
+from pytest_pveha.terms.left_out import DESELECTED
 from pytest_pveha.terms.levels import Levels
 
 NOT_THERE: Final = "not_there"
@@ -24,7 +23,17 @@ def of_check(row: GateCheck) -> list[Finding]:
     """Return a readiness check's findings: none if it passed, otherwise at least one."""
     if row.answer == "yes":
         return []
-    return _at_worst(row.findings, row.answer == "no") or [old_lines.of_check(row)]
+    return _at_worst(row.findings, row.answer == "no") or [_general_finding(row)]
+
+
+def _general_finding(row: GateCheck) -> Finding:
+    """Return the finding of a check that didn't say yes, and has none of its own."""
+    name = row.id or "unnamed-check"
+    title = row.title or name
+    code = Code(name, f"the check “{literal(title)}” failed", literal(row.advice))
+    if row.answer == "no":
+        return code("", row.saw)
+    return code.unknown(f"the check “{title}” can't tell", "", row.saw)
 
 
 def of_checks(rows: Iterable[GateCheck], levels: Levels) -> list[Finding]:
@@ -41,11 +50,7 @@ def of_expectation(row: ExpectLine) -> list[Finding]:
     """Return the finding of an expectation that wasn't seen to be met."""
     if row.outcome in ("met", NOT_THERE):
         return []
-    was_missed = row.outcome == "not_met"
-    if row.findings:
-        return _at_worst(row.findings, was_missed)
-    make_finding = expectations.not_met if was_missed else expectations.not_seen
-    return [make_finding(expectations.NOT_MET, row.condition or "an expectation", row.within, row.saw)]
+    return _at_worst(row.findings, row.outcome == "not_met") or [row.general_finding]
 
 
 def _at_worst(findings: Iterable[Finding], failure_was_seen: bool) -> list[Finding]:
@@ -62,6 +67,6 @@ def _at_worst(findings: Iterable[Finding], failure_was_seen: bool) -> list[Findi
 
 
 def left_out(opened: RunOpen, listed: str) -> list[tuple[str, str, Finding]]:
-    """Return id, title and reason of each test in that list of the opening line."""
+    """Return id, title and reason of each test in that list of the opening line. A damaged reason excuses none."""
     rows: Sequence[ListedTest] = getattr(opened, listed) or ()
-    return [(row.id, row.title, row.finding or old_lines.why_left_out(listed, row)) for row in rows]
+    return [(row.id, row.title, row.finding or DESELECTED()) for row in rows]

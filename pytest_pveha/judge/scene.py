@@ -67,7 +67,7 @@ def boots(test: TestFacts, node: str) -> list[Seen]:
 
 
 def reach_is_known(test: TestFacts) -> bool:
-    """Return whether each fault names the nodes and guests that it takes down. Older plans may name a switch."""
+    """Return whether each fault names the nodes and guests that it takes down. A plan may name only a switch."""
     known = {*nodes(test), *test.scene.guests}
     return all(known.issuperset(fault.down) for fault in test.faults)
 

@@ -1,7 +1,7 @@
 """What verdict.json contains. The judge, the readers and ``schema.py`` all use these types.
 
-The names of the fields are the keys. A key that a released version lacked must be ``Later`` or ``Omitted``. It then
-gets its default, and no default is a pass. ``stored_tests.py`` and ``stored_come_back.py`` have two of the parts.
+The names of the fields are the keys. A new key must be ``Later`` or ``Omitted``. A missing key gets its default, and
+no default is a pass. ``stored_tests.py`` and ``stored_come_back.py`` have two of the parts.
 """
 
 from collections import Counter
@@ -56,7 +56,6 @@ class Unproven(Shape):
     id: str = ""
     reason: str = ""
     finding: Omitted[Finding | None] = None
-    """None in the verdicts of the first releases."""
 
     @classmethod
     def of(cls, name: str, finding: Finding) -> Unproven:

@@ -12,7 +12,6 @@ from typing import Final
 from pytest_pveha.judge import (
     endings,
     fault_findings,
-    old_lines,
     production,
     recorded,
     trials,
@@ -248,14 +247,11 @@ def _site_at_end(snapshot: SnapshotLine | None) -> SiteAtEnd:
     """Return the differences that the run's final snapshot lists."""
     if snapshot is None or snapshot.differences is None:
         return SiteAtEnd(compared=False)
-    by_others = snapshot.by_others
-    if by_others is None:  # journals of earlier versions lack the field
-        by_others = old_lines.by_others(snapshot)
     return SiteAtEnd(
         compared=True,
         differences=tuple(snapshot.differences),
         surroundings=tuple(snapshot.surroundings or ()),
-        by_others=tuple(by_others),
+        by_others=tuple(snapshot.by_others or ()),
     )
 
 

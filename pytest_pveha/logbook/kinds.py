@@ -3,15 +3,16 @@
 Times named ``low``, ``high``, ``before``, ``after``, ``first``, ``last``, ``first_end`` and ``last_end`` are monotonic
 nanoseconds of the journal's own clock.
 
-A new field of a released kind must be ``Later`` or ``Omitted``: journals of that release lack it, and must still be
-judged. A field's default is what a reader gets from a damaged line, so it must never be the better news.
+A new field of a released kind must be ``Omitted``, or a step in ``upgrade`` must supply it: journals of that release
+lack it. A field's default is what a reader gets from a damaged line, so it must never be the better news.
 """
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field
 from typing import Any, ClassVar, Final, NamedTuple, Self
 
-from pytest_pveha.logbook.shape import Later, Omitted, Shape, Word, model
+from pytest_pveha.logbook.shape import Omitted, Shape, Word, model
+from pytest_pveha.terms import expectations
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding
 
@@ -123,7 +124,7 @@ class RunOpen(LineData):
     run: str = ""
     site: str = ""
     simulated: bool = True
-    proxmox: Later[bool] = True
+    proxmox: bool = True
     cluster: str = ""
     pveha: str = ""
     build: Omitted[str | None] = None
@@ -142,7 +143,7 @@ class RunOpen(LineData):
     waived: Sequence[ListedTest] = ()
     unprovable: Omitted[Sequence[ListedTest] | None] = None
     """Selected tests that are not proven because the site lacks redundancy."""
-    not_asked: Later[Sequence[ListedTest]] = ()
+    not_asked: Sequence[ListedTest] = ()
     """Readiness tests that weren't selected."""
     scenarios: Later[Mapping[str, str]] = field(default_factory=dict)
     """Each listed test's id without its target → what its mark ``scenario`` names."""
@@ -159,9 +160,9 @@ class RunOpen(LineData):
     """The consent's begin (epoch s), and the guests for which each of its ids and names was given, if known."""
     levels: Omitted[Sequence[Any] | None] = None
     consent: Omitted[RecordedConsent | None] = None
-    """Its fields are empty if the inventory has none. Earlier versions didn't record it."""
-    approval: Later[RecordedApproval | None] = None
-    campaign: Later[Draw | None] = None
+    """Its fields are empty if the inventory has none. None means that it wasn't recorded."""
+    approval: RecordedApproval | None = None
+    campaign: Draw | None = None
     rules: Omitted[int | None] = None
     """The version of the rules for judging, which the journal adds itself."""
 
@@ -282,7 +283,7 @@ class GateLine(LineData):
     checks: Sequence[GateCheck] = ()
     """Those that can refuse a fault."""
     others: Omitted[Sequence[GateCheck]] = ()
-    """The other checks of the site's configuration. A run asks them once; before rules 6 it didn't."""
+    """The other checks of the site's configuration. A run asks them once."""
 
 
 @model
@@ -316,9 +317,9 @@ class RunClose(LineData):
 
     exit_reason: str = ""
     not_run: Sequence[str] = ()
-    waited: Later[int | None] = None
+    waited: int | None = None
     """Nanoseconds spent waiting for the site; ``watched`` has those spent watching it on purpose."""
-    watched: Later[int | None] = None
+    watched: int | None = None
     why: Omitted[str] = ""
     unchecked: Omitted[Sequence[str] | None] = None
     """After a crash, the tests whose pass doesn't count, because a check that follows them never happened."""
@@ -491,6 +492,12 @@ class ExpectLine(LineData):
         return cls(condition, 0.0, "not_there", saw)
 
     @property
+    def general_finding(self) -> Finding:
+        """The finding of a wait that wasn't met, if the line has none of its own."""
+        make_finding = expectations.not_met if self.outcome == "not_met" else expectations.not_seen
+        return make_finding(expectations.NOT_MET, self.condition or "an expectation", self.within, self.saw)
+
+    @property
     def is_sound(self) -> bool:
         return self.outcome in ("met", "not_met", "cant_tell", "not_there")
 
@@ -640,9 +647,9 @@ class FaultPlan(FaultLine):
     params: Mapping[str, Any] = field(default_factory=dict)
     undo: Mapping[str, Any] = field(default_factory=dict)
     """``by_hand`` has what a person types."""
-    trial: Later[bool] = False
+    trial: bool = False
     """Whether this is the short cut before the real one."""
-    unattended: Later[bool] = False
+    unattended: bool = False
     """Whether the nodes undo it themselves."""
     package: Omitted[str] = ""
     about: Omitted[AboutFault | None] = None
@@ -1041,11 +1048,11 @@ class SceneLine(LineData):
 
     nodes: Sequence[str] = ()
     guests: Mapping[str, SceneGuest] = field(default_factory=dict)
-    canaries: Later[Mapping[str, SceneCanary]] = field(default_factory=dict)
-    slowdown: Later[float | None] = None
+    canaries: Mapping[str, SceneCanary] = field(default_factory=dict)
+    slowdown: float | None = None
     slowdown_is_default: Omitted[bool | None] = None
-    settle: Later[float | None] = None
-    audits: Later[Sequence[str]] = ()
+    settle: float | None = None
+    audits: Sequence[str] = ()
     services: Omitted[Mapping[str, SceneService] | None] = None
     """By the subject of their probes, ``service:NAME``."""
 
@@ -1517,9 +1524,9 @@ class TasksLine(LineData):
     KIND = "tasks"
 
     tasks: Sequence[TaskRecord] = ()
-    took: Later[Sequence[tuple[str, str, float]]] = ()
+    took: Sequence[tuple[str, str, float]] = ()
     """Type, id and seconds of each that has ended."""
-    failed: Later[Sequence[str]] = ()
+    failed: Sequence[str] = ()
     """The first three with different errors, in words."""
     failed_migrations: Omitted[Sequence[TaskRecord]] = ()
     """Those of ``tasks`` that are failed migrations; only during an update."""
@@ -1642,7 +1649,7 @@ class NicLoad(LineData):
     speed: float = 0.0
     sent: float = 0.0
     senders: Omitted[Sequence[str]] = ()
-    """The nodes that sent to this NIC. Without them the node itself sent, as in earlier versions."""
+    """The nodes that sent to this NIC. Without them the node itself sent."""
 
     @property
     def share(self) -> float:
@@ -1704,8 +1711,8 @@ class BackupLine(LineData):
     """Its time stamp (epoch s)."""
     least: float = 0.0
     most: float = 0.0
-    size: Later[int | None] = None
-    verification: Later[str] = ""
+    size: int | None = None
+    verification: str = ""
     interval: Omitted[float | None] = None
     """On a standby: the most seconds between two of the guest's regular backups."""
     gap: Omitted[float] = 0.0

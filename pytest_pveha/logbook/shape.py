@@ -38,7 +38,8 @@ class Published:
 
 
 Later = Annotated[T, "later"]
-"""A field that is always written, but that the lines of earlier versions may lack."""
+"""A key of verdict.json that is always written, but that its JSON Schema doesn't require: programs check stored
+verdicts against today's schema."""
 Omitted = Annotated[T, "omitted"]
 """A field that is only written if it differs from its default."""
 Unwritten = Annotated[T, "unwritten"]
@@ -112,7 +113,7 @@ class Shape:
 
     @classmethod
     def required(cls) -> frozenset[str]:
-        """Return the keys that every version has written."""
+        """Return the keys without which the object is damaged."""
         model: type = cls
         return _required(model)
 

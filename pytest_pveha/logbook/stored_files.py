@@ -4,13 +4,19 @@ import json
 from pathlib import Path
 from typing import Any
 
+from pytest_pveha.errors import EvidenceError
 from pytest_pveha.logbook import upgrade
-from pytest_pveha.terms.sealed import RECORD
+from pytest_pveha.logbook.rules import UNNUMBERED, rules_of
+from pytest_pveha.terms.sealed import JOURNAL, RECORD
 
 
 def stored_verdict(run_dir: Path) -> dict[str, Any]:
     """Return the content of verdict.json. Raises OSError, ValueError or RecursionError."""
-    return upgrade.verdict(_object_in(run_dir / "verdict.json"))
+    try:
+        rules = rules_of(run_dir / JOURNAL)
+    except EvidenceError:  # whoever needs the journal reports that
+        rules = UNNUMBERED
+    return upgrade.verdict(_object_in(run_dir / "verdict.json"), rules)
 
 
 def stored_record(folder: Path) -> dict[str, Any]:

@@ -1,6 +1,6 @@
 """The plan of a run as a value: its tests, its moves and its price. Its JSON is described in contributing/formats.md.
 
-A field has a default if the plans of earlier versions lack its key, or if a plan only sometimes has it.
+A field has a default if a stored plan may lack its key.
 """
 
 from collections.abc import Collection, Mapping
@@ -126,7 +126,7 @@ class PlanEntry:
     targets: tuple[Target, ...]
     may: tuple[str, ...] = ()
     combined: bool = False
-    spares_guests: bool | None = None
+    spares_guests: bool = False
     second_node: bool = False
     event: str | None = None
     risk: str = ""

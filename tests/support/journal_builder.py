@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
+from pytest_pveha.logbook import upgrade
 from pytest_pveha.logbook.journal import FIRST, Line, digest
 from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.logbook.upgrade.scenarios import with_scenarios
@@ -19,6 +20,7 @@ HOME = {"was": "running@pve1", "ha": True, "rto": 300.0}
 SCENE = {
     "nodes": ["pve1", "pve2"],
     "guests": {"vm:101": HOME},
+    "canaries": {},
     "slowdown": 1.5,
     "settle": 1200.0,
     "audits": ["boot_ids"],
@@ -36,7 +38,7 @@ class Entry:
 
 
 def chained(entries: Iterable[Entry]) -> list[Line]:
-    """The entries as lines of one journal, a second apart, with a true chain."""
+    """The entries as lines of one journal, a second apart, with a true chain, as ``read`` returns them."""
     lines: list[Line] = []
     prev = FIRST
     for seq, entry in enumerate(entries):
@@ -47,7 +49,7 @@ def chained(entries: Iterable[Entry]) -> list[Line]:
         line = Line(1, seq, prev, seq * S, utc, entry.kind, entry.test, data)
         lines.append(line)
         prev = digest(line.encode())
-    return lines
+    return upgrade.journal(lines)
 
 
 def ns(seconds: float) -> int:
@@ -127,6 +129,11 @@ def runs(sid: str, node: str, *moments: float) -> list[Entry]:
 def task(kind: str, vmid: str, begin: float, end: float, node: str = "pve2") -> list[str | int]:
     """A row of the line ``tasks``: it ran between two moments relative to the fault."""
     return [kind, vmid, node, ns(begin), ns(end)]
+
+
+def task_line(rows: list[list[str | int]], test: str | None = TEST, **changes: Any) -> Entry:
+    """The line ``tasks`` with these rows, of which none has failed."""
+    return Entry("tasks", {"tasks": rows, "took": [], "failed": []} | changes, test)
 
 
 def fault(kind: str, **data: Any) -> Entry:
@@ -214,7 +221,7 @@ def accepted_run() -> list[Entry]:
         claim("violations", "cluster", "none", None, "count"),
         samples("tcp:vm:101", "good", 147.1, 500),
         Entry("audit", {"audit": "boot_ids", "answer": "yes", "saw": "pve2, pve3 as before"}, TEST),
-        Entry("tasks", {"tasks": [task("qmstart", "101", 126, 128)]}, TEST),
+        task_line([task("qmstart", "101", 126, 128)]),
         Entry("test.close", {"outcome": "passed", "error": None, "reason": ""}, TEST),
         Entry("snapshot", {"as": "left", "site": {}}),
         Entry("run.close", {"exit_reason": "finished", "not_run": []}),

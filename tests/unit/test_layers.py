@@ -67,7 +67,7 @@ ALLOWED: dict[str, set[str]] = {
     "history": {"logbook", "judge", "evidence"},
     "forecast": {"handles", "failover", "observe", "logbook", "history"},
     "comparison": {"logbook", "judge", "history", "report"},
-    "overview": {"inventory", "evidence", "report"},
+    "overview": {"inventory", "logbook", "evidence", "report"},
     "scenario": {*FIELD, "moves", "readiness", "faults", "healing", "judge"},
     "selection": {"inventory", "logbook", "faults", "judge", "history", "scenario"},
     "run": {

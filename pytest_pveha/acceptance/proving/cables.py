@@ -87,7 +87,7 @@ def _networks(guests: Iterable[GuestRecovery]) -> set[str]:
 
 
 def _has_no_bond(site: Evidence, node: str) -> bool:
-    """Return whether the newest run that has looked found no cables to try there. Earlier versions didn't look."""
+    """Return whether the newest run that has looked found no cables to try there."""
     for run in reversed(site.runs):
         if run.opened.bonded_nodes is not None and node in run.nodes:
             return node not in run.opened.bonded_nodes and node not in site.inventory.never_touch

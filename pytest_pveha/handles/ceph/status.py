@@ -98,7 +98,7 @@ def _is_error(check: JsonObject) -> bool:
 
 
 def status_of(body: JsonObject) -> CephStatus:
-    """Parse the status of Octopus or later; earlier versions nest the osdmap once more.
+    """Parse the status. Before Octopus, Ceph nests the osdmap once more.
 
     Keys at zero may be absent (seen on 16.2.15).
     """

@@ -54,7 +54,7 @@ def _earliest_effect(test: TestFacts, subject: str, fault: FaultRecord, effect_l
     """Return the earliest time (mono ns) at which the fault may have hit the guest.
 
     That is ``effect_low``, the recorded bound, unless the guest or its node was already down then. In that case it is
-    the start of that outage. Older journals have the bound from the BMC, which may say "on" for a while after its
+    the start of that outage. A bound from the BMC may be late, because a BMC may say "on" for a while after its
     machine has stopped.
     """
     injected_at = begin_of(test)

@@ -141,7 +141,7 @@ def check_manifest(run_dir: Path) -> list[SealFinding]:
         if path not in present_files:
             findings.append(SealFinding("missing", path, "is in the manifest, but is not a plain file in the folder"))
         elif digest(run_dir / path) != sealed:
-            # released versions appended later heals to the journal, which is intact if the part before has the digest
+            # a journal is intact if the part before a heal's lines has the digest
             if path == JOURNAL and extension(run_dir / path, sealed):
                 continue
             findings.append(SealFinding("changed", path, "was changed after the run was sealed (its SHA-256 differs)"))

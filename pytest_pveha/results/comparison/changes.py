@@ -7,7 +7,6 @@ from typing import Any, Final
 
 from pytest_pveha.judge.records import mapping, strings
 from pytest_pveha.logbook import upgrade
-from pytest_pveha.logbook.kinds import RunOpen
 from pytest_pveha.results.history.software import PACKAGE, PROXMOX, software_of
 from pytest_pveha.terms.ha_defaults import same_resource
 from pytest_pveha.terms.requests import RESOURCES
@@ -32,7 +31,7 @@ def opening(folder: Path) -> dict[str, Any]:
                 row = mapping(json.loads(line))
                 data = mapping(row.get("data"))
                 if row.get("kind") == "run.open":
-                    opened = upgrade.line_data(RunOpen.KIND, {**data})
+                    opened = upgrade.opening({**data})
                 elif row.get("kind") == "snapshot":
                     return {**opened, "site": mapping(data.get("site"))}
                 elif row.get("test") is not None:

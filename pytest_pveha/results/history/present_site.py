@@ -1,10 +1,11 @@
 """One look at a site, as a value. ``run/present.py`` takes it, and the rules of the acceptance read it."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, dataclass, field
 from typing import Any, Final
 
-from pytest_pveha.judge import old_lines, recorded
+from pytest_pveha.judge import recorded
+from pytest_pveha.logbook import upgrade
 from pytest_pveha.logbook.kinds import GateCheck, GuestOutlook, TakeoverTurn
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import Found, found_from_json, found_to_json
@@ -42,17 +43,12 @@ class CheckAnswer:
     def of(cls, row: GateCheck) -> CheckAnswer:
         if row.answer == recorded.NOT_THERE or any(finding.code == WAIVED.name for finding in row.findings):
             return cls(row.id)
-        blocks = row.blocks or row.id in old_lines.BLOCKING_CHECKS
-        return cls(row.id, tuple(recorded.of_check(row)), row.answer in ("yes", "no"), blocks, row.saw)
+        return cls(row.id, tuple(recorded.of_check(row)), row.answer in ("yes", "no"), row.blocks, row.saw)
 
     @classmethod
     def from_json(cls, row: Mapping[str, Any]) -> CheckAnswer:
         findings = tuple(map(Finding.from_json, row["findings"]))
         doubt = row.get("doubt_during_work")
-        # earlier versions didn't store whether the work explains a failure
-        if row.get("during_work") and any(finding.counts for finding in findings):
-            doubts = [replace(found, level="unknown", verdict="inconclusive") for found in findings if found.counts]
-            return cls(row["id"], tuple(doubts), is_answered=False, blocks=True, saw=row["saw"])
         return cls(
             row["id"], findings, row["is_answered"], row["blocks"], row["saw"], doubt and Finding.from_json(doubt)
         )
@@ -143,6 +139,7 @@ class PresentSite:
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> PresentSite:
         """Return what ``to_json`` described. Raises LookupError, TypeError or AttributeError for anything else."""
+        data = upgrade.look({**data})
         guests = {}
         for sid, row in (data["guests"] or {}).items():
             outlook = row["outlook"] and GuestOutlook.from_json(row["outlook"])

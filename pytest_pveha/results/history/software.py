@@ -13,10 +13,7 @@ _PARTS: Final = ("kernel", "firmware", "watchdog", NICS, ALL_LINKS, CEPH_DAEMONS
 
 
 def software_of(opened: Mapping[str, Any]) -> dict[str, str]:
-    """Return part → its version, from a journal's first line. If nodes differ, each version has its nodes.
-
-    Journals of earlier versions name only the version of Proxmox VE.
-    """
+    """Return part → its version, from a journal's first line. If nodes differ, each version has its nodes."""
     # part → node → version
     parts: dict[str, dict[str, str]] = {
         PROXMOX: {node: text(version) for node, version in mapping(opened.get("pve")).items()}

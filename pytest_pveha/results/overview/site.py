@@ -7,6 +7,7 @@ from typing import Any, ClassVar
 
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.people import QUARTER
+from pytest_pveha.logbook import upgrade
 from pytest_pveha.results.report.badges import Badge, of_run
 from pytest_pveha.terms import words
 
@@ -75,8 +76,6 @@ class AcceptanceState:
 
     @property
     def badge(self) -> Badge:
-        if words.word(self.verdict) == "accepted" and not self.is_complete:  # as earlier versions have stored it
-            return of_run("not proven")
         return of_run(self.verdict)
 
 
@@ -141,7 +140,7 @@ class SiteStatus:
     unprovable: tuple[str, ...] = ()
     """What the acceptance lacks although no run is due, each with its reason and remedy."""
     acceptance: AcceptanceState | None = None
-    """None without a run, and in a row that an earlier version wrote."""
+    """None without a run, or if it isn't known."""
     open_run: OpenRun | None = None
     """It takes the place of the last test and of the acceptance."""
 
@@ -169,14 +168,14 @@ class SiteStatus:
         Raises:
             KeyError, TypeError, ValueError: something else wrote this.
         """
+        data = upgrade.overview_row({**data})
         return cls(
             declared=DeclaredSite(**data["declared"]),
             latest=None if data["latest"] is None else RunSummary(**data["latest"]),
             tested=tuple(RunSummary(**row) for row in data["tested"]),
             due=tuple(DueFaults(tuple(row["faults"]), row["at"], row["why"]) for row in data["due"]),
-            unprovable=tuple(data.get("unprovable", ())),
-            **{name: data[name] for name in ("proof", "proven", "provable", "uncounted")},
-            extended=data.get("extended", 0),
-            acceptance=AcceptanceState(**data["acceptance"]) if data.get("acceptance") else None,
-            open_run=OpenRun(**data["open_run"]) if data.get("open_run") else None,
+            unprovable=tuple(data["unprovable"]),
+            **{name: data[name] for name in ("proof", "proven", "provable", "uncounted", "extended")},
+            acceptance=AcceptanceState(**data["acceptance"]) if data["acceptance"] else None,
+            open_run=OpenRun(**data["open_run"]) if data["open_run"] else None,
         )

@@ -88,7 +88,7 @@ def _decisive(test: JudgedTest) -> list[Finding]:
     if test.verdict not in WORST_FIRST[:-1]:  # the last is "accepted"
         return []
     first = test.cause
-    if first is None:  # verdicts of the first release have only a reason
+    if first is None:  # no finding has its verdict, so the reason must do
         return [Finding("", "unknown", test.verdict, test.reason)]
     by_topic = {words.topic(first): first}
     for finding in test.findings:

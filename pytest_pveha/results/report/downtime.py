@@ -15,7 +15,7 @@ _MOST_OUTAGES = 400
 
 _CANT_TELL: Final = "can't tell"
 _UNCOUNTED: Final = GuestStops()
-"""The stops of a guest in a verdict of an earlier version."""
+"""The stops of a guest for which the verdict has no row."""
 
 _UNSEEN: Final = "live migration only"
 _SEEN_BY: Final = {

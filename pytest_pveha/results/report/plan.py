@@ -564,9 +564,7 @@ def _harm_of_test(document: RunPlan, test: PlanEntry) -> Iterator[str]:
 
 def _guests_that_go_down(document: RunPlan, test: PlanEntry) -> Iterator[str]:
     """Yield a line for each possible target of the test, with the guests that may then go down."""
-    # plans of earlier versions don't say it
-    spares_guests = test.only_restores if test.spares_guests is None else test.spares_guests
-    if spares_guests:
+    if test.spares_guests:
         yield "no guest goes down"
         return
     for target in test.targets:

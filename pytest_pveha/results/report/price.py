@@ -40,7 +40,7 @@ def production_lines(
     yield HEADING
     if not tests:
         yield "None of the tests can run now, so there are no figures for the guests."
-    elif price := document.price:  # plans of earlier versions lack it
+    elif price := document.price:
         if price.guests or document.connected:  # only the site can tell that no guest runs
             yield from price_lines(price, cut, width)
         if not document.connected:

@@ -85,7 +85,7 @@ class Environment(Shape):
     comparison: StoredComparison | None = None
     completeness: Json | None = None
     next: Sequence[StoredStep] | None = None
-    """None in the runs of earlier versions."""
+    """None if the run stored no steps, as when it was interrupted."""
     record: str = ""
     """The page of the acceptance record that follows the run, as a path from the run's folder."""
     nights_left: int = 0

@@ -456,7 +456,7 @@ def _steps(run: StoredRun, *, signable: bool) -> tuple[NextStep, ...]:
             return progress.steps
         if progress.is_complete and not environment.next:  # ``next`` has the run's own steps
             return (NextStep(f"Sign the acceptance record. {when_to_repeat(progress)}", ()),)
-    if environment.next is None and signable:  # earlier versions stored no steps
+    if environment.next is None and signable:
         command = f"pveha acceptance {shell_word(environment.inventory or 'INVENTORY')}"
         return (NextStep("See what the cluster's acceptance still needs:", (command,)),)
     if environment.record and not environment.next:

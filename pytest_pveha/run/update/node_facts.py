@@ -6,7 +6,6 @@ take the damage for normal.
 
 import re
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import replace
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.logbook.kinds import NodeBefore
@@ -24,17 +23,11 @@ from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.requests import NODE
 
 
-def in_snapshot(site: Snapshot, node: str) -> NodeBefore:
-    """Return what the snapshot knows of the node."""
-    return NodeBefore(
-        node, storages=site.storages.get(node) or (), configuration=site.configuration.get(f"{NODE}{node}", {})
-    )
-
-
 def read_before(observer: Observer, site: Snapshot, node: str) -> NodeBefore:
     """Return what the node has now. ``site`` is a fresh snapshot with settings. Raises SiteError."""
     size = _size(observer, node)
-    return replace(in_snapshot(site, node), memory=size.memory, cpus=size.cpus)
+    storages = site.storages.get(node) or ()
+    return NodeBefore(node, size.memory, size.cpus, storages, site.configuration.get(f"{NODE}{node}", {}))
 
 
 def names_of(findings: Iterable[Finding]) -> list[str]:

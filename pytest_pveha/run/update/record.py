@@ -10,11 +10,11 @@ from pathlib import Path
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.logbook.journal import Line, of_kind
-from pytest_pveha.logbook.kinds import ChangeLine, LineData, NodeBefore, NodeUpdate, Trial, UpdateBaseline
+from pytest_pveha.logbook.kinds import ChangeLine, LineData, NodeBefore, NodeUpdate, UpdateBaseline
 from pytest_pveha.logbook.later_heals import read_with_heals
 from pytest_pveha.logbook.open_runs import awaited_node, open_changes, open_faults
+from pytest_pveha.logbook.upgrade import updates
 from pytest_pveha.run.assignment import TakenOver
-from pytest_pveha.run.update.node_facts import in_snapshot
 from pytest_pveha.staging.healing.heal_run import run_id, site_as_found
 from pytest_pveha.staging.moves import rebalancing
 from pytest_pveha.staging.moves.changes import Maintained, Moved, Unproven, left_in, line_of
@@ -40,8 +40,10 @@ class UpdateRecord:
         nodes = {row.node: row for _, row in of_kind(lines, NodeUpdate)}
         baselines = [baseline for _, baseline in of_kind(lines, UpdateBaseline)]
         left = _left_in_force(folder, lines)
-        if not baselines:  # an earlier version wrote this journal
-            return _reconstructed(folder, cls(UpdateBaseline(tuple(nodes)), nodes, {}, left))
+        if not baselines:
+            runs = dropwhile(lambda run: run != folder, _updates(folder.parent))
+            baseline, before = updates.baseline(nodes, map(read_with_heals, runs))
+            return cls(baseline, nodes, before, left)
         before = {row.node: row for _, row in of_kind(lines, NodeBefore)}
         return cls(baselines[-1], nodes, before, left)
 
@@ -140,26 +142,3 @@ def _left_in_force(folder: Path, lines: list[Line]) -> TakenOver | None:
         return None
     changes = tuple(change for change in in_force if isinstance(change, Moved | Held | Unproven | Maintained))
     return TakenOver(node, changes, found, run_id(folder, lines), folder.resolve())
-
-
-def _reconstructed(newest: Path, record: UpdateRecord) -> UpdateRecord:
-    """Add the baseline of an update whose version wrote none. Only its first run has seen the old software."""
-    lines = _first_run(newest)
-    first_command = next((line.seq for line, row in of_kind(lines, NodeUpdate) if row.state != WAITING), None)
-    if first_command is None or (found := site_as_found(lines)) is None:
-        return record
-    trials = [trial for line, trial in of_kind(lines, Trial) if line.seq < first_command]
-    before = {node: in_snapshot(found, node) for node in record.in_state(*TO_REPAIR)}
-    return replace(record, baseline=replace(record.baseline, trials=trials), before=before)
-
-
-def _first_run(newest: Path) -> list[Line]:
-    """Return the journal of the run that began the update which that run continues."""
-    lines: list[Line] = []
-    for folder in dropwhile(lambda folder: folder != newest, _updates(newest.parent)):
-        lines = read_with_heals(folder)
-        # each node's first state in this run; only an update's first run begins with all waiting
-        at_first = {row.node: row.state for _, row in of_kind(reversed(lines), NodeUpdate)}
-        if set(at_first.values()) == {WAITING}:
-            break
-    return lines

@@ -51,6 +51,7 @@ from pytest_pveha.logbook.later_heals import changes_of_heals, read_with_heals
 from pytest_pveha.logbook.lease import Lease
 from pytest_pveha.logbook.open_runs import OpenRuns, open_runs, state_home, unheard
 from pytest_pveha.logbook.operator_questions import OperatorInbox
+from pytest_pveha.logbook.upgrade.register import adopt_simulated_runs
 from pytest_pveha.observe.site_facts.renewals import unknown_certificates
 from pytest_pveha.staging.healing.heal_run import heal, run_id
 from pytest_pveha.terms.finding import Finding, in_words
@@ -112,7 +113,7 @@ def heal_site(
         lease.take(wait=True)
     try:
         if declared.simulated and only is None:
-            _adopt(declared.name, runs)
+            adopt_simulated_runs(declared.name, runs)
         run_dirs = [path for path in runs.list() if only is None or path == only.resolve()]
         with _connected(declared) as site:
             if site is None:  # the faults ended with the simulated site
@@ -178,15 +179,6 @@ def _logged_changes(declared: InventoryFile, site: Site, runs: list[Path], by: s
             tell(warning)
         for warning in unknown_certificates(site):
             tell(f"warning: {warning}")
-
-
-def _adopt(site: str, runs: OpenRuns) -> None:
-    """Move the entries of version 0.1.0, which registered simulated sites by name only, to the present register."""
-    old = open_runs(site, os.environ)
-    if Lease(site).holder() is None:
-        for path in old.list():
-            runs.add(path)
-            old.remove(path)
 
 
 def _heal(

@@ -71,11 +71,16 @@ def test_a_stored_look_keeps_what_the_work_explains() -> None:
     assert PresentSite.from_json(PresentSite(checks=[check]).to_json()).checks == [check]
 
 
+def upgraded(check: dict[str, object]) -> CheckAnswer:
+    (answer,) = PresentSite.from_json(PresentSite().to_json() | {"checks": [check]}).checks
+    return answer
+
+
 def test_a_released_look_during_work_neither_fails_nor_passes_a_site() -> None:
     row = {"id": "links", "findings": [FAILURE.to_json()], "is_answered": True, "blocks": False, "saw": ""}
-    check = CheckAnswer.from_json(row | {"during_work": True})
+    check = upgraded(row | {"during_work": True})
     assert ([finding.level for finding in check.findings], check.blocks) == (["unknown"], True)
-    assert CheckAnswer.from_json(row | {"during_work": False}).findings == (FAILURE,)
+    assert upgraded(row | {"during_work": False}).findings == (FAILURE,)
 
 
 @pytest.mark.parametrize(

@@ -44,6 +44,7 @@ from tests.support.journal_builder import (
     samples,
     seen,
     task,
+    task_line,
 )
 from tests.support.verdict_schema import validate_verdict
 
@@ -515,7 +516,7 @@ def test_a_copys_slow_start_task_counts(seconds: int, added: int) -> None:
         entries = journal(RecoveryTimes(), *restore_of(DB, copy="vm:9000"), *more)
         return verdict(entries)["come_back"]["guests"][0]["expected"][1]
 
-    tasks = Entry("tasks", {"tasks": [], "took": [["qmstart", "9000", seconds], ["qmstart", "7", 200]]}, TEST)
+    tasks = task_line([], took=[["qmstart", "9000", seconds], ["qmstart", "7", 200]])
     assert latest(tasks) == latest() + added
 
 

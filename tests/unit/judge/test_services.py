@@ -15,7 +15,18 @@ from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules import RULES
 from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.judge.verdict import judge
-from tests.support.journal_builder import SCENE, TEST, Entry, accepted_run, chained, changed, ns, samples, task
+from tests.support.journal_builder import (
+    SCENE,
+    TEST,
+    Entry,
+    accepted_run,
+    chained,
+    changed,
+    ns,
+    samples,
+    task,
+    task_line,
+)
 from tests.support.report_samples import report_html
 
 DNS = "service:dns"
@@ -121,12 +132,12 @@ def test_the_loss_of_all_members_on_several_nodes_only_warns() -> None:
 
 
 def test_an_outage_during_a_colleagues_task_for_a_member_is_not_certain() -> None:
-    tasks = Entry("tasks", {"tasks": [task("qmreboot", "112", 95, 130)]}, TEST)
+    tasks = task_line([task("qmreboot", "112", 95, 130)])
     assert [found for found, _ in results(facts(run(*probed((100, 125)), tasks)))] == ["inconclusive"]
 
 
 def test_a_task_that_stops_the_member_on_the_faults_own_node_excuses_nothing() -> None:
-    tasks = Entry("tasks", {"tasks": [task("qmshutdown", "111", -1, 5, "pve1")]}, TEST)
+    tasks = task_line([task("qmshutdown", "111", -1, 5, "pve1")])
     assert [found for found, _ in results(facts(run(*probed((0, 25)), tasks)))] == ["rejected"]
 
 

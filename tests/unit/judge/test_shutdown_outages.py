@@ -17,6 +17,7 @@ from tests.support.journal_builder import (
     samples,
     seen,
     task,
+    task_line,
 )
 
 SID = "vm:104"
@@ -39,7 +40,7 @@ def step(name: str, *entries: Entry) -> list[Entry]:
     ],
 )
 def test_the_outage_has_the_boot_or_says_that_it_was_longer(watched, bounds, said) -> None:
-    shutdown = Entry("tasks", {"tasks": [task("qmshutdown", "104", 0, 40)]})
+    shutdown = task_line([task("qmshutdown", "104", 0, 40)], None)
     stay = runs(SID, "pve2", -20, 40)
     evacuation = step("evacuation[pve2]", ON_PVE2, *stay, read_processes("pve2", -20, 60), shutdown)
     start = step("start[pve2]", *runs(SID, "pve2", 640), *(seen(RESPONDS, *look) for look in watched))
@@ -54,7 +55,7 @@ def test_the_outage_has_the_boot_or_says_that_it_was_longer(watched, bounds, sai
 )
 def test_the_restart_of_a_vm_without_an_agent_lasts_at_least_until_its_arp_packet(heard, bounds) -> None:
     listening = Entry("offer", {"guest": SID, "since": 1.0, "listener": ["pve1", "pveha-arp"]})
-    shutdown = Entry("tasks", {"tasks": [task("qmshutdown", "104", 0, 40)]})
+    shutdown = task_line([task("qmshutdown", "104", 0, 40)], None)
     stays = [*runs(SID, "pve2", -20, 40), *runs(SID, "pve1", 45)]
     packets = [seen(RESPONDS, *look) for look in heard]
     evacuation = step("evacuation[pve2]", ON_PVE2, listening, *stays, *packets, shutdown)

@@ -81,14 +81,13 @@ def quorate(node: str, lost: float | None = None) -> list[Entry]:
     return [first] if lost is None else [first, seen(f"quorate@{node}", "yes", "no", lost - 1, lost, "ssh")]
 
 
-@pytest.mark.parametrize(("patience", "latest"), [({}, 67.9), ({"patience_ms": 900}, 67.003)])
-def test_a_node_is_dead_when_the_first_lost_question_has_arrived(patience: dict[str, int], latest: float) -> None:
-    """Not only when it is given up, where questions wait for long. Journals that do not say so are judged as ever."""
+def test_a_node_is_dead_when_the_first_lost_question_has_arrived() -> None:
+    """Not only when it is given up, where questions wait for long."""
     before, silence, after, boot = died()
     lost = {"first_out": ns(67.001), "first_end": ns(67.9), "last_end": ns(110.9)}
-    data = {"probe": "node:pve1", "subject": "node:pve1", "what": "tcp", "period_ms": 1000, **patience}
+    data = {"probe": "node:pve1", "subject": "node:pve1", "what": "tcp", "period_ms": 1000, "patience_ms": 900}
     test = facts(Entry("watch", data, TEST), before, replace(silence, data={**silence.data, **lost}), after, boot)
-    assert death_of(test, "pve1") == (ns(66), ns(latest))
+    assert death_of(test, "pve1") == (ns(66), ns(67.003))
 
 
 @given(lost=st.floats(2, 250), other=st.floats(2, 250))

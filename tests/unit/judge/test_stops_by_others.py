@@ -6,7 +6,7 @@ from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.stops_by_others import stopped_by_others
 from pytest_pveha.results.report import downtime
 from pytest_pveha.results.report.values import read_verdict
-from tests.support.journal_builder import TEST, Entry, accepted_run, chained, ns, runs, seen, task
+from tests.support.journal_builder import TEST, Entry, accepted_run, chained, ns, runs, seen, task, task_line
 
 WORKER = "vm:902"
 MOVED = Entry("change", {"change": "move-1", "state": "undone", "guest": WORKER}, None)
@@ -14,7 +14,7 @@ MOVED = Entry("change", {"change": "move-1", "state": "undone", "guest": WORKER}
 
 def is_theirs(kind, node="pve2", at=100, more=(), moved_at=None):
     kept = [entry for entry in accepted_run() if entry.kind != "tasks"]
-    tasks = Entry("tasks", {"tasks": [task(kind, "902", 95, 105, node)]}, TEST)
+    tasks = task_line([task(kind, "902", 95, 105, node)])
     facts = gather(chained([*kept, *runs(WORKER, node, -30, at), tasks, *more]))
     if moved_at is not None:
         facts.changed_guests[WORKER] = [ns(moved_at)]

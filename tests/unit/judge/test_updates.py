@@ -29,6 +29,7 @@ from tests.support.journal_builder import (
     samples,
     seen,
     task,
+    task_line,
 )
 from tests.support.proofs import shown_by
 
@@ -66,7 +67,7 @@ def journal(
         read_processes("pve2", -20, 300),
         seen("boots/pve1", "old", "new", 5, 75),
         seen("shutdown/pve1", "old", shutdown, 5, 75),
-        Entry("tasks", {"tasks": rows, **tasks}),
+        task_line(rows, None, **tasks),
         Entry("update", {"program": "sh", "ended": True, "exit_code": exit_code}),
         replace(downtime, data={**downtime.data, **({"default": True} if default else {})}),
         *more,
