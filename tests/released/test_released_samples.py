@@ -79,11 +79,7 @@ def test_a_sample_opens_whole(archive: Path, tmp_path: Path) -> None:
         CHECKS[path.name](path)
 
 
-@pytest.mark.parametrize(
-    "archive",
-    quick_first(1, [path for path in SAMPLES if path.name in ("run.tar.xz", "update-run.tar.xz")]),
-    ids=name_of,
-)
+@pytest.mark.parametrize("archive", quick_first(1, SEALED), ids=name_of)
 def test_each_sealed_run_is_a_source_of_a_new_record(archive: Path, tmp_path: Path) -> None:
     reports = tmp_path / "reports"
     folders: dict[DeclaredSite, list[str]] = {}

@@ -240,8 +240,8 @@ def test_a_tightened_objective_makes_no_node_unprovable(lab: Lab) -> None:
 
 
 def test_a_classic_test_applies_once_the_inventory_has_its_block(lab: Lab) -> None:
-    reason = "the inventory has no backup.restore block"
-    others = [row | {"reason": reason} if RESTORE in row["id"] else row for row in OTHERS]
+    why = left_out.NOT_APPLICABLE(why="the inventory has no backup.restore block", block="backup.restore")
+    others = [row | {"reason": why.text, "finding": why.to_json()} if RESTORE in row["id"] else row for row in OTHERS]
     for node in NODES:
         turn(lab, node, not_applicable=others)
     assert finish(lab).is_complete

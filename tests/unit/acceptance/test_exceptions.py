@@ -21,6 +21,7 @@ from pytest_pveha.acceptance.rows import AcceptedGap, EarlierRecord
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UsageError
 from pytest_pveha.logbook.evidence.manifest import RECORD, write_manifest
+from pytest_pveha.logbook.upgrade import records
 from pytest_pveha.results.history.present_site import HaGuest, PresentSite
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
@@ -133,7 +134,7 @@ def test_an_accepted_container_waits_for_the_turn_of_its_node(lab: Lab, reason: 
 
 def test_each_released_reason_is_a_gap_that_no_run_can_close() -> None:
     codes = [code for code in vars(gaps).values() if isinstance(code, gaps.GapCode)]
-    assert set(earlier_records._RELEASED_REASONS.values()) <= {c.name for c in codes if c.state is State.UNPROVABLE}
+    assert set(records._REASONS.values()) <= {c.name for c in codes if c.state is State.UNPROVABLE}
 
 
 @pytest.mark.slow

@@ -10,7 +10,7 @@ from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.requirements import by_name
 from pytest_pveha.acceptance.stored import ListedTest
 from pytest_pveha.judge.caveats import Caveat, in_words
-from pytest_pveha.logbook import kinds
+from pytest_pveha.logbook import kinds, upgrade
 from pytest_pveha.logbook.kinds import GateCheck
 from pytest_pveha.results.history.present_site import CheckAnswer, HaGuest, PresentSite
 from pytest_pveha.terms import left_out
@@ -58,11 +58,12 @@ def test_a_requirement_keeps_its_gap_when_the_signer_accepts_it(lab: Lab) -> Non
     [
         ("in new words", {"block": "ceph"}, "ceph"),
         ("the inventory has no backup.restore block", {}, "backup.restore"),
-        ("the inventory describes a standby", {}, None),
+        ("the inventory describes a standby", {}, ""),
     ],
 )
-def test_a_missing_block_is_a_field_or_a_released_sentence(why: str, fields: dict[str, Any], block: str | None) -> None:
+def test_a_missing_block_is_a_field_or_a_released_sentence(why: str, fields: dict[str, Any], block: str) -> None:
     row = left_out.row("test", "", left_out.NOT_APPLICABLE(why=why, **fields))
+    (row,) = upgrade.opening({"rules": 10, "not_applicable": [row]})["not_applicable"]
     assert ListedTest.of(kinds.ListedTest.from_json(row)).missing_block == block
 
 
@@ -87,4 +88,6 @@ def test_a_released_look_during_work_neither_fails_nor_passes_a_site() -> None:
     ("name", "says_so", "blocks"), [("own", True, True), ("own", False, False), ("links", False, True)]
 )
 def test_a_check_blocks_if_its_row_says_so_or_it_did_in_a_release(name: str, says_so: bool, blocks: bool) -> None:
-    assert CheckAnswer.of(GateCheck(name, answer="unknown", blocks=says_so)).blocks is blocks
+    gate = {"checks": [GateCheck(name, answer="unknown", blocks=says_so).to_json()]}
+    (row,) = upgrade.verdict({"gate": gate}, rules=10)["gate"]["checks"]
+    assert CheckAnswer.of(GateCheck.from_json(row)).blocks is blocks

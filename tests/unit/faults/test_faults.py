@@ -39,7 +39,7 @@ from pytest_pveha.faults.switches import SwitchPulled
 from pytest_pveha.faults.update import NodeUpdated
 from pytest_pveha.faults.verbs import verb
 from pytest_pveha.inventory import FAULT_KINDS
-from pytest_pveha.logbook.kinds import AboutFault, FaultPlan
+from pytest_pveha.logbook.kinds import FaultPlan
 from pytest_pveha.logbook.upgrade.fault_plans import with_about
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.scenario.scenario import Scenario
@@ -162,7 +162,7 @@ def test_an_old_plan_line_is_judged_as_a_new_one(fault: Fault) -> None:
     if told["about"].pop("means", "") == "isolation" or fault.is_background:
         return  # no earlier version had it
     plan = FaultPlan(f"{fault.kind}-1", told["type"], told["params"])
-    assert FaultPlan.from_json(with_about(plan.to_json())).about == AboutFault.from_json(told["about"])
+    assert with_about(plan.to_json())["about"] == told["about"] | {"hung": []}
 
 
 @pytest.mark.parametrize(
