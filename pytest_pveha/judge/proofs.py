@@ -29,7 +29,7 @@ class Proof(Shape):
     at: str = ""
     run: str = ""
     test: str = ""
-    """The test's id without its parameters; empty in journals of earlier versions."""
+    """The test's id without its parameters."""
 
     def as_earlier(self) -> EarlierProof:
         """Return the proof's row in a ``history`` line."""

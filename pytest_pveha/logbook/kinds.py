@@ -145,7 +145,7 @@ class RunOpen(LineData):
     """Selected tests that are not proven because the site lacks redundancy."""
     not_asked: Sequence[ListedTest] = ()
     """Readiness tests that weren't selected."""
-    scenarios: Later[Mapping[str, str]] = field(default_factory=dict)
+    scenarios: Mapping[str, str] = field(default_factory=dict)
     """Each listed test's id without its target → what its mark ``scenario`` names."""
     without_turn: Omitted[Sequence[Finding]] = ()
     """Why some nodes weren't chosen for tests."""

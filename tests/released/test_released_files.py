@@ -14,7 +14,7 @@ from pytest_pveha.inventory import load
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.kinds import KINDS
 from pytest_pveha.logbook.open_runs import open_faults
-from tests.support.journal_builder import TEST, accepted_run, chained, changed, replaced
+from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed, replaced
 from tests.support.proofs import shown_by
 
 INVENTORIES = [
@@ -80,9 +80,10 @@ def test_every_fault_is_judged(release: Path) -> None:
 
 
 def test_no_line_needs_a_field_that_it_did_not_have(release: Path) -> None:
-    """A test whose lines lack a field is inconclusive: what came later is never required of an old journal."""
+    """A test whose lines lack a field is inconclusive: what came later is optional, or the upgrade supplies it."""
     for kind, fields in of(release, "journal_fields.json").items():
-        assert sorted(KINDS[kind].required()) == fields, kind
+        (line,) = chained([Entry(kind, dict.fromkeys(fields))])
+        assert KINDS[kind].required() == line.data.keys() - {"about"}, kind
 
 
 def test_what_is_lost_is_named() -> None:

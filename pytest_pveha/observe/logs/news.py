@@ -170,7 +170,7 @@ HEADLINES = {
             finding="HA failed to start a guest on {subject}",
             remedy="Read the failed start task in the task log of {subject}", level="warning",
         ),
-        Headline(  # "take" in earlier versions (pve-ha-manager, Env/PVE2.pm); from 30 s on
+        Headline(  # pve-ha-manager once wrote "take" (Env/PVE2.pm); from 30 s on
             "slow-round", "a round of HA took too long", ("pve-ha-lrm", "pve-ha-crm"), r"loop t(ake|ook) too long",
             lasted=r"\(([0-9]{1,9}(?:\.[0-9]{1,9})?) seconds\)", warns=UNPLANNED,
             finding="a round of HA on {subject} took too long",

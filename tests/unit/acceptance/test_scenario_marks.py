@@ -18,7 +18,7 @@ MOVED = "checks/test_outage.py::test_node_goes_dark[other-1]"
 
 def marked(test: str, scenario: str) -> dict[str, str]:
     """Return the marks of a run that has this test beside those that don't apply to the lab."""
-    others = upgrade.verdict({"coverage": {}, "tests": OTHERS})["tests"]
+    others = upgrade.verdict({"coverage": {}, "tests": OTHERS}, rules=12)["tests"]
     return {row["id"]: row["scenario"] for row in others} | {without_target(test): scenario}
 
 
@@ -78,5 +78,5 @@ def test_a_pass_shows_a_check_only_if_it_asked_it(audit: str, scenario: str) -> 
 
 def test_an_old_verdict_gets_its_scenarios_by_the_paths_of_its_tests() -> None:
     tests = [{"id": f"pytest_pveha/{POWER}"}, {"id": "own/test_power_loss.py::test_power_loss_of_one_node"}, 7]
-    upgraded = upgrade.verdict({"requirements": [], "coverage": {}, "tests": tests})
+    upgraded = upgrade.verdict({"requirements": [], "coverage": {}, "tests": tests}, rules=12)
     assert upgraded == {"tests": [tests[0] | {"scenario": scenarios.POWER_LOSS}, *tests[1:]]}
