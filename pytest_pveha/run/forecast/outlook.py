@@ -11,6 +11,7 @@ from pytest_pveha.logbook.kinds import GuestOutlook, OutlookLine, RecoveryTimes
 from pytest_pveha.observe.failover.memory import room_despite_a_loss, room_on_each_node
 from pytest_pveha.observe.failover.model import hanging
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+from pytest_pveha.observe.site_facts.private_bridges import PrivateBridges
 from pytest_pveha.observe.site_facts.storage_access import StorageAccess
 from pytest_pveha.run.forecast.node_loss import TimedOutcome, outcomes
 from pytest_pveha.run.forecast.timing import MeasuredTimes
@@ -46,6 +47,7 @@ def outlook(
         # a node that returns before its fence starts all its HA guests itself
         starts_together = sum(1 for guest in lost if guest.fate != "not-ha")
         access = StorageAccess(state, node)
+        bridges = PrivateBridges(state, node, {guest.sid: guest.nodes for guest in lost if guest.starts is not None})
         for guest in lost:
             hardware = state.hardware(guest.sid)
             identity = hardware.system.identity if hardware else ""
@@ -62,7 +64,7 @@ def outlook(
                 name=guest.name,
                 ha=True,
                 restarts=guest.starts is not None,
-                why=guest.why or access.why_lost(guest.sid, guest.nodes) or "",
+                why=guest.why or access.why_lost(guest.sid, guest.nodes) or bridges.why_cut_off(guest.sid) or "",
                 nodes=guest.nodes,
                 waits=waits.get(guest.sid, 0.0),
                 has_nic=hardware is None or bool(hardware.networks),
