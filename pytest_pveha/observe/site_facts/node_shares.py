@@ -1,7 +1,8 @@
 """Find the storages and mounts that a single node serves to the cluster, and that are therefore lost with it.
 
 A server counts only if its address stays with that node. A floating address, as keepalived or Pacemaker adds it to an
-interface, moves to another node. Ceph, GlusterFS and DRBD keep copies on several nodes.
+interface, moves to another node. Ceph, GlusterFS and DRBD keep copies on several nodes, but CephFS is
+lost with its last metadata server.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -114,11 +115,20 @@ class _Search:
         for name, storage in defined.items():
             if storage.type in _WITH_ONE_SERVER and (node := self._server_of(storage)):
                 servers[name] = node
+            elif storage.type == "cephfs" and storage.is_on_own_ceph and self._only_mds_host:
+                servers[name] = self._only_mds_host
         # LVM has the server of its base storage
         servers |= {name: servers[storage.base] for name, storage in defined.items() if storage.base in servers}
         has_folders = any(storage.type == "dir" and storage.path != _LOCAL for storage in defined.values())
         may_use_mounts = has_folders or any(GuestId.of(sid).is_container for sid in self._site.cluster.guests())
         return NodeShares(servers, tuple(self._mounts()) if may_use_mounts else (), defined)
+
+    @cached_property
+    def _only_mds_host(self) -> str | None:
+        """The node that runs all of CephFS's metadata servers, standbys included; None if no single node does."""
+        servers = self._site.ceph.metadata_servers(self._nodes.names)
+        hosts = {mds.host for mds in servers if mds.state.startswith("up:")}
+        return hosts.pop() if len(hosts) == 1 and hosts.issubset(self._nodes.names) else None
 
     def _server_of(self, storage: Defined) -> str | None:
         """Return the only node that serves the storage; None if it has another server, or several."""

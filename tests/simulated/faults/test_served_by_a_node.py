@@ -85,6 +85,17 @@ def test_disks_on_a_node_fail_the_site_and_no_time_is_promised():
     assert [one.restarts for one in guests.values()] == [False, False]
 
 
+@pytest.mark.parametrize(
+    ("hosts", "expected"),
+    [(["pve2"], {"share": "pve2"}), (["pve2", "pve2"], {"share": "pve2"}), (["pve2", "pve3"], {})],
+)
+def test_cephfs_is_lost_with_the_node_of_all_its_metadata_servers(hosts, expected):
+    kit = played("", kind="cephfs", storage="nas", settings=ISO, ceph={})
+    kit.world.points.replace("metadata_servers", lambda none: hosts)
+    assert servers(kit) == expected
+    assert (("storage-lost-with-node", "vm:102", "fail") in findings(kit)) is bool(expected)
+
+
 def test_only_the_serving_node_is_left_alone():
     kit = played()
     assert (refused(kit, "pve1"), refused(kit, "pve2")) == ([], [["vm:101", "vm:102"]])
