@@ -1,7 +1,7 @@
 """The part of ``pveha check`` that connects: ask each endpoint once, read-only, then run the readiness checks."""
 
 import os
-from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Generator, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -26,11 +26,9 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.identity import BMC, own_bmc
 from pytest_pveha.observe.site_facts.renewals import expiring
 from pytest_pveha.passes import Pass, one_pass
-from pytest_pveha.readiness.checks import blocking_checks, checks_about
-from pytest_pveha.readiness.organisation import date_of
+from pytest_pveha.readiness.checks import checks_about
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.run.found_guests import unmatched, with_found_guests
-from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.planning.alerts import ask_alerts
 from pytest_pveha.run.planning.answer import PreflightAnswer, answer_to
 from pytest_pveha.run.planning.documents import ask_papers
@@ -38,14 +36,17 @@ from pytest_pveha.run.planning.other_runs import ask_others
 from pytest_pveha.run.planning.pins import laid_out
 from pytest_pveha.run.planning.predictions import PREDICTIONS
 from pytest_pveha.run.planning.prerequisites import TEST_GUESTS, ask_faults, ask_trials, not_laid_out
-from pytest_pveha.run.planning.readiness import ask_configuration, ask_losses
+from pytest_pveha.run.planning.readiness import ask_losses
 from pytest_pveha.run.planning.rights import ask_rights
 from pytest_pveha.run.planning.room import ask_copies, ask_evacuations
 from pytest_pveha.run.present import PresentSite, read_site
 from pytest_pveha.run.read_only import visited
+from pytest_pveha.run.ready_checks import Readiness, ask_readiness
 from pytest_pveha.run.result_files import declared_key
 from pytest_pveha.staging.trials.catalogue import plan_trials
+from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.verdicts import INTERLOCK
 
 
 def ask_site(inventory: InventoryFile, keep_look: Callable[[PresentSite], None]) -> Generator[PreflightAnswer]:
@@ -84,10 +85,10 @@ def ask_site(inventory: InventoryFile, keep_look: Callable[[PresentSite], None])
             yield causes.folded(ask_others(inventory, site))
             if memberships:
                 unusable_bmcs = [name for name, power in powers.items() if isinstance(power, SiteError) or name in down]
-                gate_answers = list(_readiness(inventory, observer))
-                yield from causes.storages_offline(gate_answers)
+                readiness = ask_readiness(inventory, observer)
+                yield from causes.storages_offline(list(_of_checks(readiness)))
                 yield from map(
-                    causes.folded, _ask_cluster(inventory, observer, memberships[0], gate_answers, unusable_bmcs)
+                    causes.folded, _ask_cluster(inventory, observer, memberships[0], readiness, unusable_bmcs)
                 )
                 if not inventory.lacks_guests and not any(isinstance(login, SiteError) for login in logins.values()):
                     restores = site.backups is not None and site.backups.block.restore is not None
@@ -99,7 +100,7 @@ def ask_site(inventory: InventoryFile, keep_look: Callable[[PresentSite], None])
             with one_pass(site.clock):
                 yield from ask_backups(observer)
         yield from ask_alerts(site)
-        yield from ask_papers(inventory, date_of(site.clock), partial(declared_key, inventory))
+        yield from ask_papers(inventory, partial(declared_key, inventory))
 
 
 def _checks_not_run(*, token_refused: bool, is_cut_off: bool) -> PreflightAnswer:
@@ -123,26 +124,16 @@ def _with_guests(inventory: InventoryFile) -> tuple[InventoryFile, list[Prefligh
 
 
 def _ask_cluster(
-    inventory: InventoryFile,
-    observer: Observer,
-    view: Membership,
-    gate_answers: Iterable[PreflightAnswer],
-    unusable_bmcs: Collection[str],
+    inventory: InventoryFile, observer: Observer, view: Membership, readiness: Readiness, unusable_bmcs: Collection[str]
 ) -> Iterator[PreflightAnswer]:
-    """Yield the answers that need the API.
-
-    Args:
-        gate_answers: those of the readiness checks, which ran first because they find causes.
-        unusable_bmcs: the nodes whose BMCs no other node is to try.
-    """
+    """Yield the answers that need the API. No other node tries the ``unusable_bmcs``."""
     yield from _cluster_name_and_consent(inventory, view)
     yield from ask_rights(inventory, observer)
     for warning in expiring(inventory, observer.site):
         yield PreflightAnswer("no", "Renewal", warning, blocks=False, warns=True)
-    yield from gate_answers
-    yield from ask_configuration(inventory, observer)
+    yield from _of_checks(readiness)
     yield from ask_losses(inventory, observer)
-    yield from _predictions(inventory, observer)
+    yield from (answer for answer in _predictions(inventory, observer) if answer.finding not in readiness.findings)
     yield from ask_faults(inventory, observer, unusable_bmcs)
     yield from ask_copies(inventory, observer.site)
     yield from _test_guests(inventory, observer.site)
@@ -293,20 +284,25 @@ def _cluster_name_and_consent(inventory: InventoryFile, view: Membership) -> Ite
     )
 
 
-def _readiness(inventory: InventoryFile, observer: Observer) -> Iterator[PreflightAnswer]:
-    """Run the checks that can block faults. Yield an answer for each finding, and for each check that has none.
+def _of_checks(readiness: Readiness) -> Iterator[PreflightAnswer]:
+    """Yield an answer for each check without a finding, and then for each finding. ``ask_losses`` has the objections.
 
-    ``Gate`` sorts the findings: ``shut`` ones block all faults, ``narrow`` ones only those of one guest or node.
+    A check that refuses no fault rejects the run if it fails. If it can't tell, it decides nothing, and only warns.
     """
-    for result in blocking_checks(observer):
-        title = result.check.title
-        answer = result.answer
-        gate = Gate.of([result], inventory)
-        if gate == Gate():  # the check has no finding
-            yield PreflightAnswer(answer.verdict, title, answer.saw)
-        for finding in (*gate.shut, *gate.warnings, *gate.narrow):
-            only = (finding.subject,) if finding in gate.narrow else ()
-            yield PreflightAnswer.of(title, finding, only=only)
+    objections: list[Finding] = []
+    for result in readiness.results:
+        objections += result.objections
+        is_plain = result.answer.verdict == "not_there" or not result.findings
+        if is_plain and result.check.name != INTERLOCK:
+            yield PreflightAnswer(result.answer.verdict, result.check.title, result.answer.saw)
+    narrow = {(finding.code, finding.subject) for finding in readiness.gate.narrow}
+    for finding, check in readiness.findings.items():
+        if check.blocks:
+            only = (finding.subject,) if (finding.code, finding.subject) in narrow else ()
+            yield PreflightAnswer.of(check.title, finding, only=only)
+        elif finding not in objections:
+            fails = finding.level == "fail"
+            yield replace(PreflightAnswer.of(check.title, finding, blocks=False), warns=not fails, rejects=fails)
 
 
 def _predictions(inventory: InventoryFile, observer: Observer) -> Iterator[PreflightAnswer]:

@@ -59,6 +59,10 @@ _PER_COMMAND = 20.0
 """Seconds allowed for each command of a testinfra host."""
 _NOT_FOUND = 2
 """Exit status of getent(1) for an unknown name."""
+_HOST_NAME = printed("hostname")
+_MACHINE_ID = printed("cat", "/etc/machine-id")
+_IDENTITY = _HOST_NAME, _MACHINE_ID
+"""Both are asked together, so that a pass sends only one command."""
 _BOOT_ID = ("cat", "/proc/sys/kernel/random/boot_id")
 _UUID = re.compile(r"[0-9a-f]{8}-(?:[0-9a-f]{4}-){3}[0-9a-f]{12}")
 _UPTIME = re.compile(
@@ -327,11 +331,11 @@ class Node:
 
     def host_name(self, deadline: Deadline | None = None) -> str:
         """Return the machine's own host name up to the first dot, which is PVE's name of the node."""
-        return self.command(deadline, "hostname").strip().partition(".")[0]
+        return self.ask_all(deadline, *_IDENTITY).of(_HOST_NAME).strip().partition(".")[0]
 
     def machine_id(self, deadline: Deadline | None = None) -> str:
         """Return the installation's id (machine-id(5)). A new installation has a new one; a clone has the same."""
-        machine_id = self.command(deadline, "cat", "/etc/machine-id").strip()
+        machine_id = self.ask_all(deadline, *_IDENTITY).of(_MACHINE_ID).strip()
         if not re.fullmatch("[0-9a-f]{32}", machine_id):
             raise ProtocolError(f"node {self.name}: its machine id is {machine_id[:60]!r}, expected 32 hex digits")
         return machine_id

@@ -444,7 +444,7 @@ class RunSession:
         arguments = [str(word) for word in self._config.invocation_params.args]
         conclusion.register_unsealed(self._progress, run, run_folder, arguments)
 
-        if missing := planner.missing_papers(tests, run.clock):
+        if missing := planner.missing_papers():
             self._progress.prose("The sealed report will lack the following:", "yellow")
             for answer in missing:
                 self._progress.prose(f"  {'' if answer.warns else 'NO  '}{answer}", "yellow")

@@ -243,6 +243,8 @@ def by_subject(code: Code, troubles: Iterable[tuple[str, str]]) -> list[Finding]
 class CheckResult:
     check: Check
     answer: Answer
+    objections: tuple[Finding, ...] = ()
+    """Why the safety check would refuse a node's loss. Its answer is then "can't tell", which rejects no run."""
 
     @property
     def findings(self) -> tuple[Finding, ...]:

@@ -4,11 +4,8 @@ from importlib import import_module
 from pkgutil import iter_modules
 
 from pytest_pveha import readiness
-from pytest_pveha.observe.condition import ask
-from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import Pass
-from pytest_pveha.readiness.check import PARTS, REGISTERED, Check, CheckResult
-from pytest_pveha.readiness.silent import each_node_asked
+from pytest_pveha.handles.site import Site
+from pytest_pveha.readiness.check import PARTS, REGISTERED, Check
 
 for _file in iter_modules(readiness.__path__):
     import_module(f"{readiness.__name__}.{_file.name}")
@@ -29,24 +26,10 @@ def checks_about(part: str) -> tuple[Check, ...]:
     return tuple(sorted(checks.values(), key=sort_key))
 
 
-def run_checks(observer: Observer, *, after_faults: bool = False, looking: Pass | None = None) -> list[CheckResult]:
-    """Run every blocking check that applies to the site. Waits only once for silent nodes.
-
-    Args:
-        after_faults: tolerate what our own faults leave for a while, such as a replication that has failed once.
-        looking: a new pass in which the caller asks more afterwards; by default one of its own.
-    """
-    with each_node_asked(observer, looking):
-        return blocking_checks(observer, after_faults=after_faults)
-
-
-def blocking_checks(observer: Observer, *, after_faults: bool = False) -> list[CheckResult]:
-    """Run the blocking checks like ``run_checks``, within the caller's own ``each_node_asked``."""
-    parts = [part for part, site_has_it in PARTS.items() if site_has_it(observer.site)]
-    results = []
-    for part in parts:
-        for check in checks_about(part):
-            if check.blocks:
-                question = check.ask_again if after_faults and check.ask_again else check.ask
-                results.append(CheckResult(check, ask(question, observer)))
-    return results
+def blocking_checks(site: Site) -> list[Check]:
+    """Return the checks that can refuse faults on this site."""
+    checks = []
+    for part, site_has_it in PARTS.items():
+        if site_has_it(site):
+            checks += [check for check in checks_about(part) if check.blocks]
+    return checks

@@ -1,15 +1,12 @@
 """What the gate's findings refuse: every fault, or those that take one guest or node down."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 
 from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import once_per_pass
 from pytest_pveha.readiness.boot import WOULD_NOT_RETURN
 from pytest_pveha.readiness.check import GUARDS, REGISTERED, CheckResult, with_guards_counting
-from pytest_pveha.readiness.checks import blocking_checks
 from pytest_pveha.readiness.cluster import NO_SUCH_GUEST, NOT_RUNNING, UNMANAGED
 from pytest_pveha.readiness.placed import SECOND_FAILURE
 from pytest_pveha.readiness.way_home import STRANDED
@@ -84,8 +81,3 @@ def site_terms(inventory: InventoryFile, gate: Gate | None = None) -> Terms:
         stay_down=frozenset(consent.stay_down if consent else ()),
         safe={why.subject: frozenset(why.fields["safe"]) for why in gate.warnings if why.code == SECOND_FAILURE.name},
     )
-
-
-def shared_checks(observer: Observer) -> Sequence[CheckResult]:
-    """Return the results of the blocking checks. Several steps of a plan need them, and share one result."""
-    return once_per_pass((observer.site.nodes, blocking_checks), lambda: blocking_checks(observer))

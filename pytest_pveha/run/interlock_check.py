@@ -60,6 +60,11 @@ def interlock_check(inventory: InventoryFile) -> Check:
     return Check(INTERLOCK, TITLE, "Run “pveha plan” to see which tests would be refused", ask)
 
 
+def lasting(objections: Sequence[Finding]) -> list[Finding]:
+    """Return the objections about the site itself, and about what couldn't be read."""
+    return [finding for finding in objections if cause_of(finding) in (ObjectionKind.SITE, ObjectionKind.UNKNOWN)]
+
+
 def answer_of(objections: Sequence[Finding], *, consented: bool) -> Answer:
     """Turn the interlock's objections into the check's answer. Those that end by themselves are only mentioned.
 
@@ -69,9 +74,8 @@ def answer_of(objections: Sequence[Finding], *, consented: bool) -> Answer:
     Raises:
         PreflightRefused: an objection is about the site itself, or about something that couldn't be read.
     """
-    lasting = [finding for finding in objections if cause_of(finding) in (ObjectionKind.SITE, ObjectionKind.UNKNOWN)]
-    if lasting:
-        raise carrying(PreflightRefused(f"the safety check would refuse: {in_words(lasting, len(lasting))}"), *lasting)
+    if causes := lasting(objections):
+        raise carrying(PreflightRefused(f"the safety check would refuse: {in_words(causes, len(causes))}"), *causes)
     about_the_run = [finding for finding in objections if cause_of(finding) is ObjectionKind.RUN]
     if consented and about_the_run:
         return wrong(

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.errors import CantTell, NotMet, PvehaError, SiteBusy, SiteError
+from pytest_pveha.faults.safety.objections.codes import ObjectionKind, cause_of
 from pytest_pveha.handles.cluster.cluster_lease import lease_holder
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
@@ -33,13 +34,13 @@ from pytest_pveha.run import run_list
 from pytest_pveha.run.crash_notice import running_notice
 from pytest_pveha.run.forecast.outlook import outlook
 from pytest_pveha.run.found_guests import is_test_guest, keeps_running, with_found_guests
-from pytest_pveha.run.gate import shared_checks
 from pytest_pveha.run.read_only import one_connection, unrecorded_observer, visited
-from pytest_pveha.run.ready_checks import interlock_objections, other_checks, standby_checks
+from pytest_pveha.run.ready_checks import ask_readiness
 from pytest_pveha.run.repairs.obstacles import Obstacles
 from pytest_pveha.scenario.takeover_steps import planned_turn, takeover_steps
 from pytest_pveha.staging.healing.heal_all import may_live
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.left_out import WAIVED
 from pytest_pveha.terms.system import identities
 from pytest_pveha.terms.verdicts import INTERLOCK
 
@@ -185,16 +186,29 @@ def _work_in_progress(observer: Observer) -> str:
 def _checks(
     inventory: InventoryFile, observer: Observer, takeovers: Sequence[TakeoverTurn], *, is_at_rest: bool
 ) -> Iterator[CheckAnswer]:
-    """Yield the answer of each readiness check. The interlock is asked only if no maintenance or move is under way."""
-    for result in (*shared_checks(observer), *other_checks(inventory, observer, interlock=False)):
-        yield CheckAnswer.of(result.row) if is_at_rest else answer_during_work(result)
-    for result in standby_checks(inventory, observer, [turn.guest for turn in takeovers]):
-        yield replace(CheckAnswer.of(result.row), blocks=True)
-    objections = interlock_objections(inventory, observer) if is_at_rest else None
-    yield CheckAnswer(INTERLOCK, objections or (), is_answered=objections is not None)
-    for check in (organisation.fence_network(inventory), organisation.runbook(inventory)):
-        if not isinstance(check, str):
-            yield CheckAnswer.of(CheckResult(check, ask(check.ask, observer)).row)
+    """Yield the answer of each readiness check. The interlock's counts only if no maintenance or move is under way."""
+    is_standby = inventory.model.standby is not None
+    # the record answers these two questions even if the inventory says nothing about them
+    questions = (organisation.fence_network(inventory), organisation.runbook(inventory))
+    more = [check for check in questions if not isinstance(check, str)]
+    restorable = [turn.guest for turn in takeovers]
+    interlock = CheckAnswer(INTERLOCK)  # a standby has no objections
+    for result in ask_readiness(inventory, observer, restorable=restorable, more=more).results:
+        if result.check.name == INTERLOCK:
+            interlock = _answer_of_interlock(result)
+        elif is_standby and not result.check.blocks and result.check.name not in {check.name for check in more}:
+            yield replace(CheckAnswer.of(result.row), blocks=True)
+        else:
+            yield CheckAnswer.of(result.row) if is_at_rest else answer_during_work(result)
+    yield interlock if is_at_rest else CheckAnswer(INTERLOCK, is_answered=False)
+
+
+def _answer_of_interlock(result: CheckResult) -> CheckAnswer:
+    """Return the lasting objections to a node's loss. A refusal that isn't about the site itself can't tell."""
+    objections = tuple(finding for finding in result.objections if cause_of(finding) is ObjectionKind.SITE)
+    is_waived = any(finding.code == WAIVED.name for finding in result.findings)
+    is_answered = bool(objections) or is_waived or result.answer.verdict != "cant_tell"
+    return CheckAnswer(INTERLOCK, objections, is_answered)
 
 
 def answer_during_work(result: CheckResult) -> CheckAnswer:

@@ -41,7 +41,6 @@ from pytest_pveha.observe.state import at_the_end, software
 from pytest_pveha.observe.state.snapshot import Snapshot, take_with_retries
 from pytest_pveha.passes import Pass
 from pytest_pveha.readiness.check import CheckResult
-from pytest_pveha.readiness.checks import run_checks
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.results.history import History
 from pytest_pveha.run import closing, earlier_offers
@@ -57,7 +56,7 @@ from pytest_pveha.run.opening import history_line, opening_line, read_versions, 
 from pytest_pveha.run.permission import Permission
 from pytest_pveha.run.preparation import Stage
 from pytest_pveha.run.preparation.cables import Cables
-from pytest_pveha.run.ready_checks import other_checks
+from pytest_pveha.run.ready_checks import ask_readiness
 from pytest_pveha.run.run_journal import RunJournal, writing_for
 from pytest_pveha.run.run_list import ListedRun
 from pytest_pveha.run.site_access import SiteAccess
@@ -462,13 +461,15 @@ class Run:
         after_faults = self._states.baseline is not None
         with writing_for(self.journal, None):
             wait_for_moving_services(self.observer)
-            gate_pass = Pass(self.clock)
-            self._gate_results = run_checks(self.observer, after_faults=after_faults, looking=gate_pass)
-            other_rows = []
-            if not after_faults:  # the other checks only describe the site as found
-                with each_node_asked(self.observer, gate_pass):
-                    other_rows = [result.row for result in other_checks(self.declared, self.observer)]
+            # the other checks only describe the site as found, and a drill asks a standby's checks itself
+            only_blocking = after_faults or self.declared.model.standby is not None
+            with each_node_asked(self.observer):
+                results = ask_readiness(
+                    self.declared, self.observer, only_blocking=only_blocking, after_faults=after_faults
+                ).results
+            self._gate_results = [result for result in results if result.check.blocks]
             gate_rows = [result.row for result in self._gate_results]
+            other_rows = [result.row for result in results if not result.check.blocks]
             GateLine(gate_rows, other_rows).write_to(self.journal.write)
         return self._gate_results
 

@@ -255,7 +255,10 @@ def _of_inventory(inventory: InventoryFile, site: Site, reports: Path, tell: Tel
         at = _now(site)
     path = inventory.path
     file = quote(str(path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path))
-    commands: dict[Need, str] = {"bmc": f"pveha run {file} -m readiness", "inventory": f"pveha run {file} -m readiness"}
+    commands: dict[Need, str] = {
+        "bmc": f"pveha run {file} -m readiness",
+        "inventory": f"pveha init URL --update --output {file}",
+    }
     steps = _testing(file)
     record = track_record(past).sentence
     return Assessment(

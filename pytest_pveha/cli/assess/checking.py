@@ -1,7 +1,7 @@
-"""Ask the readiness checks, and sort their answers by what this access and this inventory let them know."""
+"""Ask the readiness checks with the access that an assessment has, and note what that leaves unknown."""
 
 import math
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Literal
@@ -9,28 +9,31 @@ from typing import Literal
 from pytest_pveha.cli.assess.interlock_rules import interlock_rules
 from pytest_pveha.cli.assess.subject import AssessedSite, observer_of
 from pytest_pveha.errors import AuthRefused, SiteError
+from pytest_pveha.faults.safety.objections.codes import ObjectionKind, cause_of
 from pytest_pveha.handles.cluster.migration import known_by_file, refusals
 from pytest_pveha.handles.node import Node
-from pytest_pveha.inventory.rooms import room_count
+from pytest_pveha.observe.answer import not_there, unless
 from pytest_pveha.observe.condition import ask
-from pytest_pveha.readiness import backups, ceph, migration, organisation, outage, quiet, storage, storage_paths
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.readiness import backups, ceph, migration, organisation, outage, storage
 from pytest_pveha.readiness.bmcs import bmcs_respond
-from pytest_pveha.readiness.check import NO_RIGHT, PARTS, UNDECLARED, Check, CheckResult
+from pytest_pveha.readiness.check import NO_RIGHT, UNDECLARED, Check, CheckResult
 from pytest_pveha.readiness.checks import checks_about
+from pytest_pveha.run.ready_checks import ask_check, ask_readiness
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.finding_order import rank
+from pytest_pveha.terms.left_out import WAIVED
+from pytest_pveha.terms.verdicts import INTERLOCK
 
 Need = Literal["ssh", "inventory", "bmc"]
 
-OF_DECLARATIONS = frozenset({"nodes-named", "answering", "homes", "power-control", "redundant-server", "replica-rpo"})
+OF_DECLARATIONS = frozenset(
+    {"nodes-named", "answering", "homes", "power-control", "bmcs", "redundant-server", "replica-rpo"}
+)
 """Checks that compare the site with what only an inventory can say."""
 
 OF_THE_MANAGER = frozenset({"master", "lrms", "armed"})
 """Checks that don't apply to a cluster without HA resources, whose manager rightly sleeps."""
-
-GRAVE = frozenset({"corosync-one-link", "corosync-one-switch", "corosync-one-nic", "capacity-tight", "no-bond"})
-"""Warnings of a single failure that HA doesn't make good."""
-REMOTE = frozenset({"maintenance-quorum", "ceph-maintenance", "softdog", "unmoved", "backups-unverifiable"})
-"""Warnings that matter only in a rare case, such as two failures at once."""
 
 
 @dataclass(slots=True)
@@ -47,109 +50,67 @@ class Checked:
     may_hide_failure: bool = False
     """Whether one of those is more than advice."""
 
-    def lacks(self, need: Need, check: Check) -> None:
+    def lacks(self, need: Need, check: Check) -> CheckResult:
+        """Note what the check needs, and return a result that says nothing."""
         self.needs.setdefault(need, []).append(_name(check))
+        return CheckResult(check, not_there())
 
 
 def check_all(subject: AssessedSite, tell: Callable[[str], None]) -> Checked:
     """Ask every check that applies and logs in to no BMC. ``tell`` gets a line before each."""
     checked = Checked(untold={why: [part.capitalize()] for part, why in subject.unread.items()})
     checked.may_hide_failure = bool(subject.unread)
-    checks = list(_askable(subject, checked))
-    ranked = [(True, finding) for finding in _refused_logins(subject)]  # each with whether it blocks tests
-    for number, check in enumerate(checks, 1):
-        tell(f"check {number} of {len(checks)}: {_name(check)}")
-        ranked += [(check.blocks, finding) for finding in _ask_and_note(subject, check, checked)]
-    ranked.sort(key=lambda pair: _rank(*pair))
-    # without duplicates
-    checked.findings = list({(finding.code, finding.text): finding for _, finding in ranked}.values())
+
+    def ask_one(check: Check, observer: Observer) -> CheckResult:
+        tell(f"checking: {_name(check)}")
+        if not subject.declared:  # no run follows, so nothing is refused
+            return replace(_without_inventory(subject, check, checked), check=replace(check, blocks=False))
+        if check.name in (bmcs_respond.name, outage.STAYS_OFF.name) and any(node.bmc for node in subject.site.nodes):
+            return checked.lacks("bmc", check)
+        return ask_check(check, observer)
+
+    more = _further_checks(subject, checked)
+    readiness = ask_readiness(subject.inventory, subject.observer, more=more, ask_one=ask_one)
+    for result in readiness.results:
+        if result.answer.verdict == "not_there":
+            continue
+        if not result.findings:
+            checked.passed.append(_name(result.check))
+        untold = list(filter(_is_untold, subject.inventory.levels.of(result.objections or result.findings)))
+        checked.may_hide_failure |= any(finding.counts and finding.verdict == "inconclusive" for finding in untold)
+        has_own_findings = result.objections or result.answer.findings
+        for why in dict.fromkeys(finding.text if has_own_findings else finding.details for finding in untold):
+            checked.untold.setdefault(why, []).append(_name(result.check))
+    observed = [finding for finding in readiness.findings if not _is_untold(finding)]
+    checked.findings = sorted([*_refused_logins(subject), *observed], key=rank)
     return checked
-
-
-def _rank(blocks: bool, finding: Finding) -> tuple[bool, ...]:
-    """Return a key by which the worst comes first: what blocks tests before advice, the cluster before one guest."""
-    code = finding.code
-    is_failure = finding.level == "fail"
-    is_of_cluster = not finding.subject
-    reasons_to_come_first = is_failure, finding.counts, code in GRAVE, code not in REMOTE, blocks, is_of_cluster
-    return tuple(not reason for reason in reasons_to_come_first)
 
 
 def _name(check: Check) -> str:
     return check.short or check.title
 
 
-def _has_replication(subject: AssessedSite) -> bool:
-    """Return whether the inventory, written or derived, has the block replication, or a written one's site has jobs."""
+def _is_untold(finding: Finding) -> bool:
+    is_unanswered = finding.verdict == "inconclusive" or cause_of(finding) is ObjectionKind.UNKNOWN
+    return is_unanswered or finding.code == WAIVED.name
+
+
+def _further_checks(subject: AssessedSite, checked: Checked) -> list[Check]:
+    """Return the checks that stand in for an inventory. Note in ``checked`` those that need more facts or SSH."""
     site = subject.site
-    if site.replica_age is not None:
-        return True
-    try:
-        return subject.declared and site.cluster.proxmox and bool(site.replication.jobs())
-    except SiteError:
-        return True  # the checks say that they can't tell
-
-
-def _askable(subject: AssessedSite, checked: Checked) -> Iterator[Check]:
-    """Yield the checks that can be asked, and note in ``checked`` which access the others need.
-
-    ``subject.declared`` means that a person wrote the inventory, and ``subject.logins`` is empty without SSH.
-    """
-    site = subject.site
-    inventory = subject.inventory
-    for check in _checks_of_parts(subject):
-        if check.name in OF_DECLARATIONS and not subject.declared:
-            checked.lacks("inventory", check)
-        else:
-            yield check
-    yield from interlock_rules(inventory, has_ceph=site.has_ceph)
-    yield quiet.quiet(subject.observer.tested, subject.observer.opened)
-    if site.has_ceph:
-        yield from (ceph.failure_domain(inventory), ceph.networks(inventory))
-    yield from _checks_of_organisation(subject, checked)
-    # an assessment logs in to no BMC, so these checks are only listed
-    if not subject.declared or any(node.bmc for node in site.nodes):
-        for check in (bmcs_respond, outage.after_outage(site.nodes)):
-            checked.lacks("bmc" if subject.declared else "inventory", check)
-    if site.backups is None and subject.logins:
-        yield backups.covered
+    if subject.declared:
+        if site.backups is None:
+            checked.lacks("inventory", backups.covered)
+        return []
+    for check in (organisation.runbook(subject.inventory), outage.after_outage(site.nodes)):
+        checked.lacks("inventory", check)
+    checks = list(interlock_rules(subject.inventory, has_ceph=site.has_ceph))
+    if subject.logins:
+        checks.append(backups.covered)
     elif site.backups is None:  # PVEAuditor doesn't see backups in a storage
         for check in checks_about("backups"):
             checked.lacks("ssh", check)
-
-
-def _checks_of_organisation(subject: AssessedSite, checked: Checked) -> Iterator[Check]:
-    """Yield the checks of the runbook and of the BMCs' network, if the inventory describes these."""
-    inventory = subject.inventory
-    if not subject.declared:
-        checked.lacks("inventory", organisation.runbook(inventory))
-    elif inventory.model.organisation is not None:
-        yield organisation.runbook(inventory)
-    if "bmc" in inventory.model.networks:
-        check_or_why_not = organisation.fence_network(inventory)
-        if isinstance(check_or_why_not, Check):
-            yield check_or_why_not
-
-
-def _checks_of_parts(subject: AssessedSite) -> Iterator[Check]:
-    """Yield the registered checks that apply to the parts of this site, except the one that logs in to BMCs."""
-    site = subject.site
-    has_ha_resources = bool(site.cluster.wanted())
-    parts = [part for part, is_there in PARTS.items() if is_there(site)]
-    # the checks of rooms are written for a site with two
-    if "rooms" in parts and room_count(subject.inventory) != 2:
-        parts.remove("rooms")
-    with suppress(SiteError):  # the checks of storages report that
-        if "storage paths" not in parts and storage_paths.candidates(site):
-            parts.append("storage paths")
-    for part in parts:
-        for check in checks_about(part):
-            # without HA resources, the manager rightly sleeps
-            if check is bmcs_respond or (check.name in OF_THE_MANAGER and not has_ha_resources):
-                continue
-            if check in (storage.replicas, storage.replica_rpo) and not _has_replication(subject):
-                continue
-            yield check
+    return checks
 
 
 def _refused_logins(subject: AssessedSite) -> Iterator[Finding]:
@@ -176,49 +137,33 @@ def _refused_logins(subject: AssessedSite) -> Iterator[Finding]:
     yield migration.ways.code("", "; ".join(errors))
 
 
-def _ask_and_note(subject: AssessedSite, check: Check, checked: Checked) -> list[Finding]:
-    """Run the check, and return its failures and warnings. Note in ``checked`` if it passed or lacked something."""
+def _without_inventory(subject: AssessedSite, check: Check, checked: Checked) -> CheckResult:
+    """Ask the check of a site that has described itself. Note in ``checked`` if it needs SSH or an inventory."""
+    site = subject.site
+    is_idle = check.name in OF_THE_MANAGER and not site.cluster.wanted()
+    lacks_replicas = check in (storage.replicas, storage.replica_rpo) and site.replica_age is None
+    if is_idle or lacks_replicas or check.name == INTERLOCK:  # ``interlock_rules`` stand in for the last
+        return CheckResult(check, not_there())
+    if check.name in OF_DECLARATIONS:
+        return checked.lacks("inventory", check)
     denials_before = subject.denials.count
-    answer = ask(check.ask, subject.observer)
-    if answer.verdict == "not_there":
-        return []
-    findings = CheckResult(check, answer).findings
-    token_lacks_right = not subject.logins and any(finding.code == NO_RIGHT.name for finding in findings)
-    inconclusive, need_declaration, observed = _by_knowledge(findings)
+    result = ask_check(check, subject.observer)
+    if result.answer.verdict == "not_there":
+        return result
+    codes = {finding.code for finding in result.findings}
+    undeclared = (UNDECLARED.name, backups.PLACE_UNKNOWN.name)
+    findings = [finding for finding in result.findings if finding.code not in undeclared]
 
     # the count has grown if the check asked something that a token alone can't answer
-    if subject.denials.count > denials_before or token_lacks_right:
+    if subject.denials.count > denials_before or (NO_RIGHT.name in codes and not subject.logins):
         checked.lacks("ssh", check)
-        observed = [finding.at("warning") for finding in observed]  # what it couldn't see might have excused this
-    elif inconclusive and subject.declared and check is backups.covered and subject.site.backups is None:
-        checked.lacks("inventory", check)  # its token needn't see backups
-    elif inconclusive:
-        # ``counts``: it is more than advice; ``untold`` lists the unanswered checks by their reason
-        checked.may_hide_failure |= any(finding.counts for finding in inconclusive)
-        for why in dict.fromkeys(finding.text if answer.findings else finding.details for finding in inconclusive):
-            checked.untold.setdefault(why, []).append(_name(check))
-    elif need_declaration and not observed:
+        # what it couldn't see might have excused the rest
+        findings = [finding.at("warning") for finding in findings if not _is_untold(finding)]
+    elif codes and not findings:
         checked.lacks("inventory", check)
-    elif not observed:
-        checked.passed.append(_name(check))
-    if subject.declared:  # a person wrote the inventory, which may set other levels for findings
-        return subject.inventory.levels.of(observed)
-    return list(_adapted_to_no_inventory(subject, check, observed))
-
-
-def _by_knowledge(findings: Iterable[Finding]) -> tuple[list[Finding], list[Finding], list[Finding]]:
-    """Split the findings into those that can't tell, those that lack a declaration, and those that were seen."""
-    unknown = []
-    undeclared = []
-    seen = []
-    for finding in findings:
-        if finding.verdict == "inconclusive":
-            unknown.append(finding)
-        elif finding.code in (UNDECLARED.name, backups.PLACE_UNKNOWN.name):
-            undeclared.append(finding)
-        else:
-            seen.append(finding)
-    return unknown, undeclared, seen
+    elif all(map(_is_untold, result.findings)):  # it passed, or couldn't tell
+        return result
+    return CheckResult(check, unless(_adapted_to_no_inventory(subject, check, findings), not_there()))
 
 
 def _adapted_to_no_inventory(subject: AssessedSite, check: Check, findings: list[Finding]) -> Iterator[Finding]:

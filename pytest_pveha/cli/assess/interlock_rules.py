@@ -1,4 +1,4 @@
-"""The interlock's rules that are about the cluster itself and not about one fault, as checks."""
+"""The interlock's rules that need no inventory, each as a check, so that a token can answer some of them."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
@@ -7,7 +7,7 @@ from itertools import product
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.interlock import Rule, SiteSurvey
 from pytest_pveha.faults.safety.objections import data, guests, manager, storages, votes
-from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, cause_of
+from pytest_pveha.faults.safety.objections.codes import Objections
 from pytest_pveha.handles.network.ring_cards import wiring
 from pytest_pveha.handles.storage import replication
 from pytest_pveha.inventory import InventoryFile
@@ -15,6 +15,8 @@ from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Ask, Check
 from pytest_pveha.run.gate import site_terms
+from pytest_pveha.run.interlock_check import lasting
+from pytest_pveha.terms.finding import Finding
 
 
 def interlock_rules(inventory: InventoryFile, *, has_ceph: bool) -> Iterator[Check]:
@@ -27,16 +29,10 @@ def interlock_rules(inventory: InventoryFile, *, has_ceph: bool) -> Iterator[Che
     def objections(observer: Observer, losses: Iterable[Sequence[str]], *rules: Rule) -> Answer:
         """Apply the rules to each loss of nodes, and return the objections that are lasting or unclear."""
         surveys = [SiteSurvey(observer, site_terms(inventory), Reach(frozenset(lost))) for lost in losses]
-        lasting = []
-        unclear = []
+        found: list[Finding] = []
         for survey, rule in product(surveys, rules):
-            for objection in rule(survey, survey.reach):
-                cause = cause_of(objection)  # other causes are about work that passes, or about a run
-                if cause is ObjectionKind.SITE:
-                    lasting.append(objection)
-                elif cause is ObjectionKind.UNKNOWN:
-                    unclear.append(replace(objection, level="warning", verdict="inconclusive"))
-        return unless([*lasting, *unclear], yes(""))
+            found += rule(survey, survey.reach)
+        return unless(lasting(found), yes(""))
 
     def of_cluster(short: str, title: str, *rules: Rule) -> Check:
         return _check(short, title, lambda observer: objections(observer, [observer.site.nodes.names], *rules))
@@ -78,4 +74,4 @@ def _all_counted(survey: SiteSurvey, reach: Reach) -> Objections:
 
 
 def _check(short: str, title: str, ask: Ask) -> Check:
-    return Check("interlock", title, "", ask, blocks=True, level="warning", short=short)
+    return Check("interlock-rule", title, "", ask, level="warning", short=short)

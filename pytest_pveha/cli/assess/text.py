@@ -144,7 +144,8 @@ def _problem(word: str, findings: Sequence[Finding], width: int) -> Iterator[str
         yield from _wrapped(margin if number else word.ljust(len(margin)), short(finding.text, 300), width)
     if rest := findings[SHOWN:]:
         yield f"{margin}and {len(rest)} more; --html and --json have all"
-    yield from _wrapped(f"{margin}Fix: ", f"{findings[0].remedy}. [{findings[0].code}]", width)
+    remedies = ". ".join(dict.fromkeys(finding.remedy for finding in findings[:SHOWN]))
+    yield from _wrapped(f"{margin}Fix: ", f"{remedies}. [{findings[0].code}]", width)
 
 
 def _forecast(result: Assessment, width: int) -> Iterator[str]:

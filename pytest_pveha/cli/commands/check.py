@@ -43,9 +43,6 @@ _LAST_ROWS = 5
 _ADVICE_TO_CHECK = re.compile(r"[.;] (Run “pveha check”|`pveha check` lists).*")
 """Remedies are written for runs and sealed in their verdicts. Some send the reader to this very command."""
 
-_LOSE_BACKUPS = ("backup-job-stays-behind",)
-"""These warnings come first, because nothing else would tell of a guest that is no longer backed up."""
-
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
@@ -141,14 +138,24 @@ class Screen:
         return answers
 
     def _warn(self, answers: list[PreflightAnswer]) -> None:
-        """Print the first warning and as many more as fit on the screen, each headline once. Then count the rest."""
-        answers = sorted(answers, key=lambda answer: not (answer.finding and answer.finding.code in _LOSE_BACKUPS))
-        rows = {answer.finding.headline if answer.finding else str(answer): _word(answer) for answer in answers}
-        for shown, (text, word) in enumerate(rows.items()):
+        """Print the first warning and as many more as fit on the screen. Then count the rest."""
+        groups = _by_code(answers)
+        for shown, alike in enumerate(groups):
+            headlines = [answer.finding.headline if answer.finding else str(answer) for answer in alike]
+            first, *others = dict.fromkeys(headlines)
+            text = f"{first} (and {len(others)} more like it)" if others else first
             if shown and _height(text) > self._free_rows:
-                self.row("WARNING", f"and {len(rows) - shown} more")
+                self.row("WARNING", f"and {len(groups) - shown} more")
                 return
-            self.row(word, text)
+            self.row(_word(alike[0]), text)
+
+
+def _by_code(warned: Sequence[PreflightAnswer]) -> list[list[PreflightAnswer]]:
+    """Group the answers whose findings have one code. They count as one warning, as in every other command."""
+    groups: dict[object, list[PreflightAnswer]] = {}
+    for number, answer in enumerate(warned):
+        groups.setdefault((answer.finding.code, answer.verdict) if answer.finding else number, []).append(answer)
+    return list(groups.values())
 
 
 def _unlisted(answers: Iterable[PreflightAnswer], repairs: Sequence[Repair]) -> list[PreflightAnswer]:
@@ -250,7 +257,7 @@ def _ready_line(all_answers: list[PreflightAnswer]) -> str:
     """Return the last line for a site that is ready, with the number of answers of each kind."""
     words = Counter(map(_word, all_answers))
     not_applicable = words[WORDS["not_there"]]
-    warned = words["WARNING"]
+    warned = len(_by_code([answer for answer in all_answers if _word(answer) == "WARNING"]))
     unanswered = words["UNKNOWN"]
     parts = [f"READY: {'' if unanswered else 'all '}{words[WORDS['yes']]} checks are OK"]
     if not_applicable:

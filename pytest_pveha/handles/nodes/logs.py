@@ -46,8 +46,8 @@ def whole_journal(node: Node, since: float, deadline: Deadline, *units: str) -> 
     lines = _parse(
         _ask(node, deadline, "--since", f"@{int(since)}", *(word for unit in units for word in ("-u", unit)))
     )
-    if not lines and not any(map(_LINE.match, _ask(node, deadline, "-n", "1"))):
-        raise ProtocolError(f"node {node.name}: its journal has no line at all, so it keeps none, or shows us none")
+    if not lines:
+        journal_begins(node, deadline)  # raises if there is no line at all
     return [line for line in lines if line.at >= since]
 
 

@@ -99,6 +99,8 @@ class PlanPage:
     awaiting_repairs: Collection[str] = ()
     """The ids of the gaps whose remedies are in that list."""
     warnings: Sequence[Finding] = ()
+    advice: Collection[Finding] = ()
+    """The warnings that don't bear on the run's tests. A shortened page only counts them."""
     """Findings that refuse nothing."""
     risks: Sequence[str] = ()
     """Sentences about harm to production that the document doesn't have."""
@@ -279,8 +281,14 @@ class PlanPage:
         yield from not_granted([row for row in document.not_granted if cut < Cut.REPEATS or is_own(row.id)])
 
     def _warnings(self, cut: Cut) -> Iterator[str]:
+        left_out = 0
         for alike in _by_code(self._unlisted(self.warnings)):
-            yield from _findings("warning", alike, cut, remedies=cut < Cut.REMARKS)
+            if cut is not Cut.NOTHING and all(finding in self.advice for finding in alike):
+                left_out += 1
+            else:
+                yield from _findings("warning", alike, cut, remedies=cut < Cut.REMARKS)
+        if left_out and cut < Cut.REMARKS:
+            yield f"Add -v to see {counted(left_out, 'warning')} about the cluster's configuration."
         yield from self._trouble("warning")
 
     def _trouble(self, word: str) -> list[str]:

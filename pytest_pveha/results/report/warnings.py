@@ -7,6 +7,7 @@ from typing import NamedTuple
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.terms import words
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.finding_order import rank
 from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.verdicts import GATE
 
@@ -48,7 +49,8 @@ def warnings(verdict: Verdict, names: Mapping[str, str]) -> list[WarningGroup]:
     found = []
     for test in verdict.tests:
         found += [_Warned(test.id, finding) for finding in test.warnings]
-    by_code = grouped(sorted(found, key=_rank), lambda warned: warned.finding.code)
+    found.sort(key=lambda warned: rank(warned.finding))
+    by_code = grouped(found, lambda warned: warned.finding.code)
     return [_group(code, same, names) for code, same in by_code.items()]
 
 
@@ -62,11 +64,6 @@ def main_warnings(groups: Sequence[WarningGroup]) -> list[WarningGroup]:
 
 def _only_reads(test: str) -> bool:
     return test == GATE or words.is_readiness_check(test)
-
-
-def _rank(warned: _Warned) -> tuple[bool, bool]:
-    """What was seen comes first, then what couldn't be checked, then what is true of most sites."""
-    return warned.finding.code in ("late-storage", "not-in-inventory"), warned.finding.verdict != "rejected"
 
 
 def _group(code: str, same: Sequence[_Warned], names: Mapping[str, str]) -> WarningGroup:

@@ -1,8 +1,7 @@
-"""Requirements of a run besides the site: a key that signs its evidence, and a runbook."""
+"""Requirements of a run besides the site: a key that signs its evidence."""
 
 import tempfile
 from collections.abc import Callable, Iterator
-from datetime import date
 from pathlib import Path
 
 from pytest_pveha.errors import PvehaError
@@ -10,20 +9,16 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.logbook.evidence.seal import NO_KEY
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.readiness import organisation
 from pytest_pveha.run.planning.answer import PreflightAnswer
 
 Key = Callable[[Path], Path | None]
 """Returns the path of the signing key; writes it into that folder if it isn't in a file. None if there is no key."""
 
 
-def ask_papers(inventory: InventoryFile, today: date, key: Key, *, unnamed: bool = False) -> Iterator[PreflightAnswer]:
-    """Yield whether the evidence can be signed, and whether people have acknowledged the runbook in time.
-
-    Each is asked only if the inventory or the command line names it. Only the signing key can block tests.
+def ask_papers(inventory: InventoryFile, key: Key, *, unnamed: bool = False) -> Iterator[PreflightAnswer]:
+    """Yield whether the evidence can be signed, if the inventory or the command line names a key.
 
     Args:
-        today: the site's date.
         unnamed: also warn if there is no signing key.
     """
     signs = ask_signature(inventory, key)
@@ -32,10 +27,6 @@ def ask_papers(inventory: InventoryFile, today: date, key: Key, *, unnamed: bool
     if signs is not None:
         saw = signs.saw if signs.verdict == "yes" else f"not yet: {signs.saw}"
         yield PreflightAnswer(signs.verdict, "The evidence will be signed", saw, blocks=must_sign(inventory))
-    if (block := inventory.model.organisation) is not None:
-        path = inventory.file(block.runbook)
-        runbook = organisation.known(path, block.acknowledged_by, block.acknowledged_on, block.revalidate_every, today)
-        yield PreflightAnswer(runbook.verdict, organisation.RUNBOOK, runbook.saw, blocks=False)
 
 
 def must_sign(inventory: InventoryFile) -> bool:

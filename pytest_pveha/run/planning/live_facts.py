@@ -21,7 +21,7 @@ from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.results.history import History
 from pytest_pveha.run.forecast.outlook import longest_starts
 from pytest_pveha.run.forecast.outlook import outlook as guests_outlook
-from pytest_pveha.run.gate import Gate, shared_checks, site_terms
+from pytest_pveha.run.gate import Gate, site_terms
 from pytest_pveha.run.plan import PlanScene, found_scene, live_scene, plan
 from pytest_pveha.run.planning.coming_guests import lacked, remaining, scene_with
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
@@ -31,6 +31,7 @@ from pytest_pveha.run.planning.planned_tests import decide_all, running_tests, s
 from pytest_pveha.run.planning.preflights import Preflights
 from pytest_pveha.run.planning.targets import sharing_a_storage
 from pytest_pveha.run.read_only import unrecorded_observer, visited
+from pytest_pveha.run.ready_checks import ask_readiness
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.ceph import osds_on, outlook
@@ -129,7 +130,7 @@ def studied(
         observer = unrecorded_observer(site)
         scene = scene_with(live_scene(site), test_guests)
         with each_node_asked(observer):
-            gate = Gate.of(shared_checks(observer), inventory)
+            gate = ask_readiness(inventory, observer, only_blocking=True).gate
             yield site, live_facts(inventory, history, observer, scene, gate, coming_guests=test_guests)
 
 

@@ -5,17 +5,15 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
-from itertools import islice
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import Clock, LiveClock
+from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UnsafeTarget
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.failover.evacuation import Evacuation
-from pytest_pveha.readiness.organisation import date_of
 from pytest_pveha.results.history import History
 from pytest_pveha.run.approval import Approved, approved, needed
 from pytest_pveha.run.assignment import Plan, Staging
@@ -179,16 +177,9 @@ class Planner:
                 sealing_key=lambda: self._signing_key(Path(place)),
             )
 
-    def missing_papers(self, tests: Iterable[SuiteTest], clock: Clock) -> list[PreflightAnswer]:
-        """Return what the sealed report will lack: a signing key, or a runbook.
-
-        A run without destructive tests needs only the key.
-        """
-        answers: Iterable[PreflightAnswer] = ask_papers(
-            self._inventory, date_of(clock), self._signing_key, unnamed=True
-        )
-        if not any_destructive(tests):
-            answers = islice(answers, 1)  # the first answer is about the key
+    def missing_papers(self) -> list[PreflightAnswer]:
+        """Return what the sealed report will lack: a signing key."""
+        answers = ask_papers(self._inventory, self._signing_key, unnamed=True)
         return [answer for answer in answers if answer.verdict != "yes"]
 
     def _signing_key(self, place: Path) -> Path | None:

@@ -406,6 +406,7 @@ class Preview:
             rejections=findings.rejections,
             exceeded_limits=list(exceeded_limits(self._inventory, self._running, findings.pace)),
             warnings=[*findings.warnings, *left_ha(guests_before, self._inventory.found)],
+            advice=findings.advice,
             risks=all_risks,
             short_window=self._short_window(document, proposed),
             notices=list(self._notices(document)),

@@ -1,4 +1,4 @@
-"""What the interlock, and the readiness checks that refuse no fault, say about a future run."""
+"""What the interlock and the readiness checks say about a future run."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
@@ -10,32 +10,16 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.capacity import NO_FAILOVER, capacity
-from pytest_pveha.run.gate import Gate, site_terms
+from pytest_pveha.run.gate import site_terms
 from pytest_pveha.run.interlock_check import node_losses
 from pytest_pveha.run.plan import PlanScene
 from pytest_pveha.run.planning.answer import PreflightAnswer
-from pytest_pveha.run.ready_checks import other_checks, standby_checks
 from pytest_pveha.terms.finding import Finding
 
 
-def ask_configuration(inventory: InventoryFile, observer: Observer) -> Iterator[PreflightAnswer]:
-    """Yield an answer for each finding, and one for each check that has none. A failure rejects the run.
-
-    A check that can't tell decides nothing, so it is a warning here.
-    """
-    for result in (*other_checks(inventory, observer, interlock=False), *standby_checks(inventory, observer)):
-        title = result.check.title
-        findings = inventory.levels.of(result.findings)
-        if not findings:
-            yield PreflightAnswer("yes", title, result.answer.saw)
-        for finding in findings:
-            fails = finding.counts and finding.verdict == "rejected"
-            yield replace(PreflightAnswer.of(title, finding, blocks=False), warns=not fails, rejects=fails)
-
-
-def risks_of_versions(answers: Iterable[PreflightAnswer]) -> list[str]:
+def risks_of_versions(findings: Iterable[Finding]) -> list[str]:
     """Return what the approver of a run must know if the nodes' versions differ."""
-    if not any(answer.finding and answer.finding.code == "versions" for answer in answers):
+    if not any(finding.code == "versions" for finding in findings):
         return []
     return ["The nodes' versions differ, so guests may migrate to older packages. Proxmox doesn't guarantee that."]
 
@@ -61,11 +45,8 @@ def ask_losses(inventory: InventoryFile, observer: Observer) -> Iterator[Preflig
         yield PreflightAnswer("yes", WHAT, ", ".join(reaches))
 
 
-def with_failovers(
-    scene: PlanScene, gate: Gate, inventory: InventoryFile, observer: Observer
-) -> tuple[PlanScene, Gate]:
-    """Add the guests that stay down with their node, and the warnings about them and about overcommitted memory."""
+def with_failovers(scene: PlanScene, inventory: InventoryFile, observer: Observer) -> PlanScene:
+    """Add the guests that stay down with their node, also if the check of that is waived."""
     findings = inventory.levels.of(ask(capacity.ask, observer).findings)
-    warnings = [finding for finding in findings if not finding.counts]
-    waiting = frozenset(warning.subject for warning in warnings if warning.code == NO_FAILOVER.name)
-    return replace(scene, stay_down=waiting), replace(gate, warnings=(*gate.warnings, *warnings))
+    waiting = [finding.subject for finding in findings if finding.code == NO_FAILOVER.name and not finding.counts]
+    return replace(scene, stay_down=frozenset(waiting))

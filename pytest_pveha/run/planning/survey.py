@@ -5,7 +5,6 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UnsafeTarget, UsageError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.window import Window
@@ -13,10 +12,11 @@ from pytest_pveha.judge import recorded
 from pytest_pveha.judge.one_test import causes_of
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.renewals import renewals
+from pytest_pveha.readiness.capacity import capacity
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.backup_jobs import ComingBackup
-from pytest_pveha.run.gate import Gate, shared_checks
+from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.plan import PlanScene, declared_scene, live_scene
 from pytest_pveha.run.planning.answer import PreflightAnswer
 from pytest_pveha.run.planning.coming_guests import armed_watchdogs, scene_with
@@ -46,11 +46,12 @@ from pytest_pveha.run.planning.planned_tests import (
 )
 from pytest_pveha.run.planning.planner import Planner, rates_of
 from pytest_pveha.run.planning.prerequisites import ask_trials
-from pytest_pveha.run.planning.readiness import ask_configuration, risks_of_versions, with_failovers
+from pytest_pveha.run.planning.readiness import risks_of_versions, with_failovers
 from pytest_pveha.run.planning.rights import ask_rights
 from pytest_pveha.run.planning.room import room_for_drill, room_for_groups
 from pytest_pveha.run.planning.trials import risks_of
 from pytest_pveha.run.read_only import unrecorded_observer, visited
+from pytest_pveha.run.ready_checks import ask_readiness
 from pytest_pveha.run.selection.given import preset_of
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.staging.moves.liveness import unseen
@@ -76,6 +77,8 @@ class PlanFindings:
     rejections: list[Finding] = field(default_factory=list)
     """The findings of the readiness checks that will reject the run."""
     warnings: Sequence[Finding] = ()
+    advice: set[Finding] = field(default_factory=set)
+    """The warnings that don't bear on the run's tests."""
     notices: list[str] = field(default_factory=list)
     pace: Pace = field(default_factory=Pace)
     hands_over: bool = True
@@ -127,7 +130,7 @@ class PlanSurvey:
         facts = DecisionFacts(self._inventory, self._asked.history, scene)
         decisions = decide_all(facts, document, self._tests)
         document = self._planner.priced(document, self._tests, facts, Pace(), decisions, self._staging)
-        missing_papers = self._planner.missing_papers(self._tests, LiveClock())
+        missing_papers = self._planner.missing_papers()
         risks = [UNSTAGED] if self._inventory.model.test_guests else []
         return PlanFindings(scene, document, decisions, missing_papers, risks=risks)
 
@@ -141,7 +144,7 @@ class PlanSurvey:
             scene = scene_with(live_scene(site), self._staging.guests)
             self._refuse_other_cluster(scene)
             findings = PlanFindings(scene, self._planner.document(self._asked, (), scene))
-            missing_papers = self._planner.missing_papers(self._tests, site.clock)
+            missing_papers = self._planner.missing_papers()
             if any_destructive(self._tests):
                 observer = unrecorded_observer(site)
                 with each_node_asked(observer):
@@ -196,17 +199,17 @@ class PlanSurvey:
 
     def _add_readiness(self, findings: PlanFindings, observer: Observer) -> Gate:
         """Add the results of the readiness checks, and return the gate that a run would meet."""
-        results = shared_checks(observer)
-        rows = [result.row for result in results]
+        readiness = ask_readiness(self._inventory, observer)
+        rows = [result.row for result in readiness.results]
         findings.rejections += causes_of("rejected", recorded.of_checks(rows, self._inventory.levels))
-        gate = Gate.of(results, self._inventory)
-        findings.scene, gate = with_failovers(findings.scene, gate, self._inventory, observer)
-        findings.warnings = gate.warnings
-        answers = list(ask_configuration(self._inventory, observer))
-        findings.rejections += [answer.finding for answer in answers if answer.rejects and answer.finding]
+        findings.scene = with_failovers(findings.scene, self._inventory, observer)
+        findings.warnings = [finding for finding in readiness.findings if not finding.counts]
+        for finding, check in readiness.findings.items():
+            if not check.blocks and check is not capacity:
+                findings.advice.add(finding)
         if not self._inventory.updating:
-            findings.risks += risks_of_versions(answers)
-        return gate
+            findings.risks += risks_of_versions(readiness.findings)
+        return readiness.gate
 
     def _add_tests(self, findings: PlanFindings, observer: Observer, gate: Gate) -> None:
         """Add the priced document, and a decision about each test."""

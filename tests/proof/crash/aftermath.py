@@ -21,8 +21,9 @@ from pytest_pveha.logbook.later_heals import read_with_heals
 from pytest_pveha.logbook.open_runs import open_faults
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import Snapshot, differences, take, take_with_retries
-from pytest_pveha.readiness.checks import run_checks
+from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.readiness.storage_paths import paths_work
+from pytest_pveha.run.ready_checks import ask_readiness
 from pytest_pveha.staging.healing.heal_all import heal_site
 from tests import oracle
 from tests.proof.crash.cells import Cell, LiveRestore, Nested, Staging
@@ -154,7 +155,9 @@ def assert_healthy(here: Place, inventory: Path, run: Struck, *, recorded: bool 
     assert here.open_runs() == []
     with looking(inventory) as observer:
         observer.site.clock.sleep(BOOTED)
-        assert [finding.to_json() for finding in run_checks(observer) if finding.answer.verdict != "yes"] == []
+        with each_node_asked(observer):
+            results = ask_readiness(load(inventory), observer, only_blocking=True).results
+        assert [result.to_json() for result in results if result.answer.verdict != "yes"] == []
         assert not observer.site.served or paths_work.ask(observer).verdict == "yes"
         assert differences(run.found, take(observer)) == []
         assert left_on(observer) == []

@@ -8,6 +8,7 @@ from typing import Any, cast
 import pytest
 
 from pytest_pveha.inventory import load
+from pytest_pveha.readiness.checks import blocking_checks
 from pytest_pveha.run.ready_checks import by_test
 from tests.proof.variants.variants import stretched_ceph
 from tests.simulated.plugin.plugin_kit import CALM, ROOT, SITE, Bench
@@ -65,13 +66,14 @@ def test_the_gate_has_the_checks_of_the_readiness_tests(bench: Bench, name: str)
     """By the ids that the suites give them, which waivers name."""
     path = ROOT / "inventories" / f"{name}.yml"
     words = ("--collect-only", "-q", "-p", "no:cacheprovider", f"--inventory={path}", "-m", "readiness")
-    listed = bench.pytest(*words, *OF_THE_GATE, cwd=ROOT).out.splitlines()
-    tests = {line for line in listed if "::" in line and "test_no_watchdog_fired_by_itself" not in line}
+    listed = bench.pytest(*words, cwd=ROOT).out.splitlines()
+    tests = {line for line in listed if "::" in line}
     inventory = load(path)
     model = inventory.model
     site = SimpleNamespace(
         nodes=[SimpleNamespace(bmc=True)],
         services=model.services,
+        cluster=SimpleNamespace(proxmox=False),
         served=(),
         has_san=False,
         has_ceph=model.ceph is not None,
@@ -79,7 +81,11 @@ def test_the_gate_has_the_checks_of_the_readiness_tests(bench: Bench, name: str)
         pbs=model.backup,
         layout=SimpleNamespace(rooms={node.room for node in model.nodes.values()}),
     )
-    assert {f"suites/{test}" for test, _ in by_test(inventory, cast("Any", site))} == tests
+    observer = cast("Any", SimpleNamespace(site=site, tested=0, opened=0))
+    waivable = {f"suites/{test}" for test, _ in by_test(inventory, observer)}
+    assert waivable <= tests
+    others = [test.rpartition("[")[2].removesuffix("]") for test in tests - waivable if test.startswith(OF_THE_GATE)]
+    assert sorted(others) == sorted(check.name for check in blocking_checks(observer.site))
 
 
 @pytest.mark.slow

@@ -55,7 +55,7 @@ def test_a_check_in_a_file_of_its_own_is_asked_everywhere(extended: Bench) -> No
     at, in_the_list = (number for number, line in enumerate(lines) if "The door of the server room" in line)
     assert lines[in_the_list].endswith("it is open. Shut it.")
     assert lines[at] == "NO          The door of the server room is shut: it is open. shut it"
-    assert "Every node reports the cluster as quorate and complete" in lines[at - 1]
+    assert not [line for line in lines[:at] if line.startswith("WARNING")]
     assert "The light" in done.stdout
 
     extended.suite(CALM.format("power"))

@@ -194,13 +194,12 @@ def test_signal_before_anything_is_broken(bench: Bench) -> None:
     bench.file(
         "conftest.py",
         "import signal\n"
-        "from pytest_pveha.readiness import checks\n"
-        "real = checks.run_checks\n"
-        "def asked(observer, **how):\n"
-        "    signal.raise_signal(signal.SIGTERM)\n"
-        "    return real(observer, **how)\n"
         "import pytest_pveha.run.run as run\n"
-        "run.run_checks = asked\n",
+        "real = run.ask_readiness\n"
+        "def asked(*what, **how):\n"
+        "    signal.raise_signal(signal.SIGTERM)\n"
+        "    return real(*what, **how)\n"
+        "run.ask_readiness = asked\n",
     )
     result = bench.armed()
     assert result.code == pytest.ExitCode.INTERRUPTED, result.text

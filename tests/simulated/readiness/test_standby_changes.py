@@ -8,7 +8,7 @@ from pytest_pveha.acceptance.takeovers import present_limit, why_time_is_stale
 from pytest_pveha.clock import SECOND
 from pytest_pveha.logbook.kinds import TakeoverTurn
 from pytest_pveha.run.present import PresentSite, planned_takeovers
-from pytest_pveha.run.ready_checks import standby_checks
+from pytest_pveha.run.ready_checks import ask_check, by_test
 from tests.support.standby_kit import Standby
 
 ORDER = ("ct:102", "vm:101", "vm:103")
@@ -56,7 +56,8 @@ def test_a_guest_that_fits_nowhere_takes_no_room_from_the_others():
     standby = Standby()
     standby.backups("vm:101")[0].size = 2 * 2**40
     restorable = [turn.guest for turn in planned_takeovers(standby.inventory, standby.site)]
-    results = standby_checks(standby.inventory, standby.observer, restorable)
+    checks = by_test(standby.inventory, standby.observer, restorable)
+    results = [ask_check(check, standby.observer) for _, check in checks]
     assert {result.row.answer for result in results} == {"yes"}
 
 

@@ -10,8 +10,10 @@ import pytest
 from pytest_pveha.handles.layout import Layout
 from pytest_pveha.observe.answer import yes
 from pytest_pveha.readiness.check import PARTS, REGISTERED, Check, check
-from pytest_pveha.readiness.checks import checks_about, run_checks
+from pytest_pveha.readiness.checks import blocking_checks, checks_about
+from pytest_pveha.run.ready_checks import ask_readiness
 from tests.support.fake_site import fake_observer
+from tests.unit.run.test_gate import INVENTORY
 
 ROOT = Path(__file__).parents[3]
 
@@ -25,7 +27,7 @@ def empty(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def asked_at(**site: Any) -> list[str]:
     """The checks that the gate asks at a site that has these."""
-    return [finding.check.name for finding in run_checks(fake_observer(nodes=(), **site))]
+    return [check.name for check in blocking_checks(fake_observer(nodes=(), **site).site)]
 
 
 @pytest.mark.usefixtures("empty")
@@ -44,8 +46,11 @@ def test_a_site_is_asked_only_about_what_it_has() -> None:
 @pytest.mark.usefixtures("empty")
 def test_a_gate_that_is_asked_again_tolerates_what_our_faults_leave() -> None:
     check("jobs", "", "", blocks=True, ask_again=lambda observer: yes("lenient"))(lambda observer: yes("strict"))
-    results = [run_checks(fake_observer(nodes=()), after_faults=later)[0] for later in (False, True)]
-    assert [result.answer.saw for result in results] == ["strict", "lenient"]
+    for after_faults, saw in ((False, "strict"), (True, "lenient")):
+        (result,) = ask_readiness(
+            INVENTORY, fake_observer(nodes=()), only_blocking=True, after_faults=after_faults
+        ).results
+        assert result.answer.saw == saw
 
 
 @pytest.mark.usefixtures("empty")

@@ -15,6 +15,7 @@ from pytest_pveha.cli.assess.page import page
 from pytest_pveha.cli.commands import assess
 from pytest_pveha.errors import AuthRefused, Unreachable
 from pytest_pveha.readiness.check import REGISTERED
+from pytest_pveha.terms import finding_order as order
 from pytest_pveha.terms.finding import CODES, Finding
 from tests.simulated.cli.assess.assess_kit import AUDITOR, codes, played, ssh_config
 from tests.simulated.cli.assess.test_assess_recorded import assessed
@@ -150,7 +151,7 @@ def test_the_drawing_marks_each_single_point_and_fits_any_size() -> None:
 def test_the_checks_and_codes_that_get_special_treatment_exist() -> None:
     names = {name for part in REGISTERED.values() for name in part}
     assert names >= checking.OF_DECLARATIONS | checking.OF_THE_MANAGER
-    assert {code.name for code in CODES} >= checking.GRAVE | checking.REMOTE
+    assert {code.name for code in CODES} >= order.UNNOTICED | order.GRAVE | order.RARE | order.COMMON
 
 
 def test_a_token_that_sees_only_a_part_is_refused() -> None:

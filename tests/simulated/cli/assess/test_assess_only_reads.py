@@ -25,7 +25,7 @@ READS = re.compile(
     r"|lsblk|lspci -n$|pidof|pvs --readonly|multipathd show|iscsiadm -m session -P 3$"
     r"|ip (-\w+ )*(addr|link|neigh|route) (show|get)"
     r"|ceph (--\S+ \d+ )*(status|health|df|fs dump"
-    r"|osd (dump|df|tree|crush rule dump|crush dump)|pg (ls|dump)|quorum_status|(tell mon\S+ )?config get)"
+    r"|osd (dump|df|tree|ok-to-stop|crush rule dump|crush dump)|pg (ls|dump)|quorum_status|(tell mon\S+ )?config get)"
     r"|ssh .*root@\S+ (hostname|wc -c)$)(\b|(?<= )|$)"
 )
 """Commands that write nothing. A command that is new to the assessment has to be added here by somebody who knows."""

@@ -1,7 +1,7 @@
 """``pveha check`` on inventories that are right: what it says, and that it leaves everything alone."""
 
 import re
-from datetime import UTC, date, datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 
@@ -197,7 +197,7 @@ def test_an_operator_whom_nobody_plays_is_a_warning(shell: Shell) -> None:
 def test_a_missing_signing_key_refuses_the_tests(tmp_path: Path) -> None:
     text = SIMULATED.read_text(encoding="utf-8").replace("  signer: ", "  signing_key: no-key\n  signer: ")
     inventory = load(tmp_path / "site.yml", text.encode())
-    (answer,) = ask_papers(inventory, date(2026, 1, 1), partial(declared_key, inventory))
+    (answer,) = ask_papers(inventory, partial(declared_key, inventory))
     assert (answer.verdict, answer.blocks, "no-key" in answer.saw) == ("no", True, True)
 
 
@@ -218,8 +218,8 @@ backup: {storage: pbs1, restore: {ids: [9000, 9009], storage: local-lvm}}
     return path
 
 
-STUMBLES = {"The runbook exists and was acknowledged in time: no-book.md cannot be read"}
-"""What that site lacks, although no test is refused for it."""
+NO_BOOK = "the runbook for failures is missing"
+"""What that site lacks. No test is refused for it, and no record needs it."""
 
 
 @pytest.mark.slow
@@ -228,17 +228,14 @@ def test_what_a_run_would_stumble_over_is_said_before(shell: Shell) -> None:
     path = stumbling(shell)
     done = shell.pveha("check", path)
     assert done.code == 1
-    found = done.starting("NO")
-    for said in STUMBLES:
-        assert sum(f"NO          {said}" in line for line in found) == 1, said
-    assert len(found) == len(STUMBLES) + 2  # the backup's task, and its lock
+    assert len(done.starting("NO")) == 2  # the backup's task, and its lock
+    assert sum(NO_BOOK in line for line in shell.pveha("check", "-v", path).starting("WARNING")) == 1
     assert "destructive tests will be refused unless" in done.lines[-1]
 
     test = ROOT / "suites" / "nodes" / "test_power_loss.py"
-    planned = shell.pveha("plan", path, "--scope", "one-per-role", f"{test}::test_power_loss_of_one_node")
+    planned = shell.pveha("plan", "-v", path, "--scope", "one-per-role", f"{test}::test_power_loss_of_one_node")
     assert planned.code == 1
-    for said in STUMBLES:
-        assert f"would not be proven: {said}" in planned.out
+    assert f"warning: {NO_BOOK}" in planned.out
     assert "may be REFUSED: vm:105 is locked" in planned.out
     assert "GRANTED" not in planned.out
 

@@ -10,7 +10,6 @@ from pytest_pveha.observe.site_facts import routes
 from pytest_pveha.observe.state.snapshot import take
 from pytest_pveha.readiness import alike
 from pytest_pveha.run.evacuations import Evacuations
-from pytest_pveha.run.planning.answer import PreflightAnswer
 from pytest_pveha.run.planning.readiness import risks_of_versions
 from pytest_pveha.staging.healing.site_as_found import heal_site
 from pytest_pveha.staging.moves.mover import Goal, Mover
@@ -113,7 +112,7 @@ def test_the_plan_announces_migrations_to_older_packages(version, risks):
     nodes = [{"name": f"pve{at}", "nodeid": at, "version": version if at == 1 else "9.1.9"} for at in (1, 2, 3)]
     check = alike._versions
     findings = check.ask(Played(nodes=nodes).observer).found(check.code, check.title)
-    assert len(risks_of_versions(PreflightAnswer.of(check.title, one) for one in findings)) == risks
+    assert len(risks_of_versions(findings)) == risks
 
 
 def test_a_harmed_vm_does_not_retreat_to_older_software():
