@@ -45,7 +45,7 @@ NODE_TIMES: Final = "Each node's times"
 NOT_TESTED: Final = "What wasn't tested"
 WHO_ALLOWED: Final = "Who allowed the faults"
 ALL_STEPS: Final = "All next steps"
-OPTIONAL: Final = "Further questions, which the acceptance doesn't need"
+SCENARIO_ROWS: Final = "Each scenario (an acceptance doesn't need all of them)"
 SINCE_THE_LAST: Final = "Since the last record"
 HOW_TO_CHECK: Final = "How to check this record"
 FACTS: Final = {"Fact": 16, "Value": 84}
@@ -104,8 +104,8 @@ def document(record: Record, *, grouped: bool) -> AcceptanceDocument:
         *_exceptions(record, grouped),
         _without_proof(record.completeness),
         *_tested(record, grouped),
+        _scenarios(record),
         *_untested(record, grouped),
-        _questions(record),
         *_background(record, grouped),
         _consents(record),
         _about(record),
@@ -164,9 +164,13 @@ def _basis(record: Record) -> RecordTable:
     return RecordTable("How the promised time is calculated", FACTS, rows, background=True, whole=True)
 
 
-def _questions(record: Record) -> RecordTable:
-    rows = [[question.name, question.word, question.note] for question in record.questions]
-    return RecordTable(OPTIONAL, {"Question": 27, RESULT: 14, "Why": 59}, rows)
+def _scenarios(record: Record) -> RecordTable:
+    rows = []
+    for row in record.scenarios:
+        remark = f"It holds until {row.until}." if row.until else row.why
+        rows.append([row.name, row.state, remark, _when(row) or row.day])
+    columns = {"Scenario": 39, RESULT: 13, "Remark": 29, "Date and run": 19}
+    return RecordTable(SCENARIO_ROWS, columns, rows, background=True, whole=True)
 
 
 def _since_the_last(record: Record) -> RecordTable:

@@ -3,7 +3,7 @@
 import re
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from pytest_pveha.acceptance.concessions import conceded
 from pytest_pveha.acceptance.rows import AcceptedGap, EarlierRecord
@@ -41,6 +41,17 @@ def newest_record(reports: Path, inventory: InventoryFile) -> EarlierRecord | No
     """
     folders = record_folders(reports / inventory.name)
     return read_record(folders[-1], inventory) if folders else None
+
+
+def scenarios_in(folder: Path, run: str) -> list[Any]:
+    """Return the record's rows about the scenarios; none unless it is intact, and has the run with that folder."""
+    with suppress(OSError, ValueError, LookupError, TypeError, RecursionError, EvidenceError):
+        if check_sealed_files(folder):
+            return []
+        content = stored_record(folder)
+        if any(row["folder"] == run for row in content["runs"]):
+            return list(content["scenarios"])
+    return []
 
 
 def read_record(folder: Path, inventory: InventoryFile) -> EarlierRecord | None:

@@ -1,4 +1,4 @@
-"""The record's answers about fencing and the runbook. They inform the signer, and an acceptance doesn't need them."""
+"""The key ``questions`` of acceptance.json: fencing and the runbook. People read ``scenario_rows.py`` instead."""
 
 from dataclasses import replace
 from typing import Final

@@ -13,6 +13,7 @@ from pytest_pveha.acceptance.model import Proof, Requirement, Status, worst_firs
 from pytest_pveha.acceptance.proving import cables
 from pytest_pveha.acceptance.questions import questions
 from pytest_pveha.acceptance.rows import Record, stamp
+from pytest_pveha.acceptance.scenario_rows import scenario_rows
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.acceptance.warnings import warnings
@@ -67,6 +68,7 @@ def combine(status: Status) -> Record:
         classic=[] if model.standby else [_classic(status, result) for result in site.classics],
         undescribed=site.undescribed,
         proofs=list(_proofs(status)),
+        scenarios=scenario_rows(status),
         questions=questions(site),
         objections=[objection.finding for objection in site.objections],
         standby=standby.takeovers(site) if model.standby else None,

@@ -6,7 +6,7 @@ requirements together, and gives the verdict. The numbers are those of contribut
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from datetime import date, timedelta
+from datetime import date
 from functools import partial
 from typing import Final
 
@@ -198,7 +198,7 @@ def _last_day(site: Evidence, requirements: Sequence[Requirement]) -> date | Non
         if requirement.exception is not None:
             days.append(requirement.exception.last_day)
         if requirement.since is not None:
-            days.append((site.expiry(requirement.since) - timedelta(days=1)).astimezone(site.zone).date())
+            days.append(site.last_day(requirement.since))
     return min(days, default=None)
 
 

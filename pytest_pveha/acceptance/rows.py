@@ -138,6 +138,18 @@ class NodeRow(OfRun):
 
 
 @dataclass(frozen=True)
+class ScenarioRow(OfRun):
+    """A scenario that applies to the site. Its run is the one that failed, or the oldest one that its proof needs."""
+
+    id: str
+    name: str
+    state: str
+    why: str = ""
+    until: str | None = None
+    """The last day on which the proof counts. None without one, and for a check that the record has asked itself."""
+
+
+@dataclass(frozen=True)
 class Question:
     id: str
     name: str
@@ -377,6 +389,7 @@ class Record:
     undescribed: Mapping[str, str]
     """The classic tests that only the inventory leaves out, each with a sentence."""
     proofs: Sequence[ProofRow]
+    scenarios: Sequence[ScenarioRow]
     questions: Sequence[Question]
     objections: Sequence[Finding]
     standby: Takeovers | None

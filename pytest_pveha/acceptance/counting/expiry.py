@@ -1,7 +1,7 @@
 """Rules 3 and 4: a pass goes stale with time, or if something changes that it depends on."""
 
 from collections.abc import Callable, Iterable
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta
 from functools import cache, cached_property
 from typing import Final
 
@@ -125,6 +125,10 @@ class FreshResults(NewestResults):
 
     def expiry(self, run: SourceRun) -> datetime:
         return run.began + self.interval
+
+    def last_day(self, run: SourceRun) -> date:
+        """Return the last whole day on which the run's proofs count."""
+        return (self.expiry(run) - timedelta(days=1)).astimezone(self.zone).date()
 
     def expires_soon(self, run: SourceRun) -> bool:
         return self.now >= run.began + self.interval * EARLY

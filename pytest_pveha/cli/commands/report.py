@@ -11,6 +11,7 @@ from pytest_pveha.cli.output import complain, say
 from pytest_pveha.errors import EvidenceError, UsageError
 from pytest_pveha.terms.sealed import sealed_around
 from pytest_pveha.whole_files import write_whole
+lazy from pytest_pveha.acceptance.earlier_records import record_folders, scenarios_in
 lazy from pytest_pveha.clock import LiveClock
 lazy from pytest_pveha.extensions import load_usable
 lazy from pytest_pveha.judge.own_measures import lacking
@@ -54,7 +55,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser.add_argument(
         "--controls",
         choices=FRAMEWORKS,
-        help="add the requirements of this law or standard, with their results",
+        help="add the requirements of this law or standard, with the results of the newest record",
     )
     parser.add_argument("--pdf", action="store_true", help="also write report.pdf; needs the extra 'pdf' (WeasyPrint)")
     parser.set_defaults(run=run)
@@ -81,6 +82,8 @@ def run(options: argparse.Namespace) -> int:
         provenance += f". The verdict may differ from the run's own, because {missing}"
         complain(f"the verdict may differ from the run's own, because {missing}")
     environment = environment_of(folder, lines) | {"controls": options.controls, "rendered_again": provenance}
+    if options.controls:
+        environment |= _rows_of_record(folder)
     if not (folder / SIGNATURE).exists():
         environment["signer"] = None
     files = {"verdict.json": dump(verdict), **reports(verdict.to_json(), lines, environment)}
@@ -92,6 +95,16 @@ def run(options: argparse.Namespace) -> int:
     for name in files:
         say(str(output / name))
     return WRITTEN
+
+
+def _rows_of_record(folder: Path) -> dict[str, Any]:
+    """Return the scenarios of the site's newest record for the report. Warn if it has none that rest on this run."""
+    records = record_folders(folder.parent)
+    rows = scenarios_in(records[-1], folder.name) if records else []
+    if not rows:
+        complain("the requirements have no results yet: write a record with `pveha acceptance`, and repeat this")
+        return {}
+    return {"scenarios": rows, "scenarios_from": records[-1].name}
 
 
 def _rendered(folder: Path, verdict: Verdict, now: str, *, sealed: bool) -> str:

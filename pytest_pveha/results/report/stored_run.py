@@ -65,6 +65,18 @@ class StoredStep(Shape):
 
 
 @model
+class RecordedScenario(Shape):
+    """A row of ``scenarios`` in acceptance.json."""
+
+    id: str = ""
+    name: str = ""
+    state: str = ""
+    why: str = ""
+    at: str | None = None
+    until: str | None = None
+
+
+@model
 class Environment(Shape):
     """environment.json. An interrupted run has none, so each field may be empty."""
 
@@ -93,6 +105,9 @@ class Environment(Shape):
     rendered_again: str = ""
     controls: str = ""
     """``pveha report`` adds these two: when it rendered the run, and which law or standard to show."""
+    scenarios: Sequence[RecordedScenario] = ()
+    scenarios_from: str = ""
+    """For that law, it adds the rows of the newest record that rests on the run, and the name of its folder."""
 
     @property
     def steps(self) -> tuple[NextStep, ...]:

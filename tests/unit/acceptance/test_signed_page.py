@@ -45,8 +45,8 @@ def test_an_accepted_page_is_short_and_has_each_limit_once(lab: Lab) -> None:
     assert ("Power cut passed" in first, "Power cut passed" in rest) == (True, True)
     limits = ["first sign of life", "may start later", "only beside running", "after a crash"]
     assert [first.count(text) for text in (*limits, record.completeness.until)] == [1] * 5
-    moved = [record.answer.basis, *(question.name for question in record.questions)]
-    assert [(text in first, text in rest) for text in moved] == [(False, True)] * 4
+    moved = [record.answer.basis, "Runbook known to the team"]
+    assert [(text in first, text in rest) for text in moved] == [(False, True)] * 2
 
 
 def test_the_page_of_an_empty_cluster_keeps_the_memory_for_which_it_holds(lab: Lab) -> None:
