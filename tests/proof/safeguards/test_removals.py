@@ -1,6 +1,7 @@
 """The table of removals fits today's code and tests, and only a failed quick test counts as noticing one."""
 
 import ast
+import os
 import shutil
 from dataclasses import replace
 from functools import cache
@@ -95,3 +96,15 @@ def test_only_a_quick_test_that_passed_and_now_fails_counts(
     assert try_removals(tree, [replace(REMOVAL, **changed)]) == (said == "noticed")
     assert any(line.startswith(said) for line in capsys.readouterr().out.splitlines())
     assert (tree.root / "product.py").read_text() == PRODUCT
+
+
+@pytest.mark.slow
+def test_removals_that_are_tried_side_by_side_dont_see_each_other(
+    tree: Tree, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(os, "process_cpu_count", lambda: 2)
+    harmless = replace(REMOVAL, name="harmless", new='"given" == consent')
+    assert not try_removals(tree, [REMOVAL, harmless])
+    said = capsys.readouterr().out
+    assert "noticed    consent" in said
+    assert "UNNOTICED  harmless" in said

@@ -13,7 +13,7 @@ from tests.proof.safeguards import outcomes
 from tests.proof.safeguards.outcomes import Outcome
 from tests.proof.safeguards.table import Removal
 
-QUICK = "not (slow or reference or daemons or proof)"
+QUICK = "not (slow or reference or daemons or proof or night)"
 """The tests of ``make test``."""
 
 
@@ -35,6 +35,11 @@ class Tree:
                 shutil.copy(checkout / name, root / name)
         return cls(root)
 
+    def twin(self, root: Path) -> Tree:
+        """Copy this tree with its bytecode, so that the twin needn't compile anything."""
+        shutil.copytree(self.root, root, symlinks=True)
+        return Tree(root)
+
     @contextmanager
     def without(self, removal: Removal) -> Iterator[None]:
         """While open, the copy lacks that safeguard."""
@@ -54,7 +59,7 @@ class Tree:
         environment.pop("PYTHONDONTWRITEBYTECODE", None)  # each process would compile everything again
         words = [sys.executable, "-m", "pytest", "-q", "-W", "error", "--timeout=120", "--tb=short", "-m", QUICK]
         words += ["-p", "no:pytest-ansible", "-p", "no:cacheprovider", "-p", outcomes.__name__]
-        words += [f"--basetemp={self.root.with_name('tmp')}", *options, *tests]
+        words += [f"--basetemp={self.root}-tmp", *options, *tests]
         done = subprocess.run(words, cwd=self.root, env=environment, capture_output=True, text=True, check=False)
         self.output = done.stdout + done.stderr
         return [Outcome(*json.loads(line)) for line in record.read_text(encoding="utf-8").splitlines()]

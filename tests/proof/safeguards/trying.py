@@ -1,6 +1,9 @@
 """Decide whether the named tests notice their removals, and print a line for each."""
 
+import os
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from queue import SimpleQueue
 
 from tests.proof.safeguards.outcomes import FAILED, PASSED
 from tests.proof.safeguards.table import Removal
@@ -11,9 +14,28 @@ def try_removals(tree: Tree, removals: Sequence[Removal]) -> bool:
     """Return whether each named test passes with its safeguard, and fails without it."""
     if not _all_pass(tree, sorted({removal.test for removal in removals})):
         return False
-    noticed = [removal for removal in removals if _is_noticed(tree, removal)]
-    print(f"The quick tests notice {len(noticed)} of {len(removals)} removals.")
-    return len(noticed) == len(removals)
+    noticed = _count_noticed(tree, removals)
+    print(f"The quick tests notice {noticed} of {len(removals)} removals.")
+    return noticed == len(removals)
+
+
+def _count_noticed(tree: Tree, removals: Sequence[Removal]) -> int:
+    """Try one removal on each CPU at a time. Each needs a tree for itself."""
+    workers = min(os.process_cpu_count() or 1, len(removals))
+    free_trees = SimpleQueue[Tree]()
+    for number in range(1, workers):
+        free_trees.put(tree.twin(tree.root.with_name(f"twin-{number}")))
+    free_trees.put(tree)
+
+    def is_noticed(removal: Removal) -> bool:
+        taken = free_trees.get()
+        try:
+            return _is_noticed(taken, removal)
+        finally:
+            free_trees.put(taken)
+
+    with ThreadPoolExecutor(workers) as pool:
+        return sum(pool.map(is_noticed, removals))
 
 
 def _all_pass(tree: Tree, tests: Sequence[str]) -> bool:
