@@ -19,6 +19,11 @@ def quick_first[T](count: int, cases: Sequence[T]) -> list[Any]:
     return [*cases[:count], *(pytest.param(case, marks=pytest.mark.slow) for case in cases[count:])]
 
 
+def one_seed_by_day(seeds: Sequence[int]) -> list[Any]:
+    """Return the seeds as parameters. All but the first only repeat it with other numbers, so they play at night."""
+    return [seeds[0], *(pytest.param(seed, marks=pytest.mark.night) for seed in seeds[1:])]
+
+
 def keep(table: str, rows: Sequence[Mapping[str, Any]]) -> None:
     """Append the rows to that table of benchmarks/tables.py."""
     if folder := os.environ.get("PROOF_TABLES"):

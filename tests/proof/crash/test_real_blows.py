@@ -40,8 +40,11 @@ UNDONE_DIFFERENTLY = (
     *("partition", "daemons-frozen", "maintenance", "guest-restored", "osd-killed", "cord-pulled", "mains-cut"),
     *("isolation", "kernel-crash", "clean-reboot", "guest-killed", "storage-path-loss"),
 )
-CELLS = [
+EACH_WAY = [
     *(Cell("power-cut", "after fault.effect", way) for way in (*WAYS, "ctrl-c")),
+    Staging("staging", "after change/27", "kill"),
+]
+ELSEWHERE = [
     *(Cell("power-cut", f"after fault.{line}", "kill") for line in ("plan", "arm", "inject", "heal", "healed")),
     *(Cell(fault, "after fault.inject", "kill") for fault in UNDONE_DIFFERENTLY),
     Cell("partition", "before fault.inject", "kill-both"),
@@ -50,8 +53,9 @@ CELLS = [
     *(Nested(pair, "after fault.inject", "kill") for pair in ("power-cut-in-partition", "power-cut-in-maintenance")),
     LiveRestore("live-guest-restored", "after fault.heal", "kill"),
     Staging("staging", "after change/16", "sigint"),
-    Staging("staging", "after change/27", "kill"),
 ]
+"""The same ways at other points and in other faults. By day, test_a_forked_blow_is_healed plays them."""
+CELLS = [*EACH_WAY, *(pytest.param(cell, marks=pytest.mark.night) for cell in ELSEWHERE)]
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -70,12 +74,24 @@ def test_a_real_blow_is_healed_just_as_a_forked_one(here: Place, cell: Cell) -> 
     row = assert_healed(here, inventory, cell, run)
     real = history(run.folder / "journal.jsonl", here.truth)
     if cell.way == "ctrl-c":
-        cell = replace(cell, way="sigterm")
         real = [line.replace("SIGINT", "SIGTERM") for line in real]
-    forked = forked_blows.play([cell])[cell]
+    (forked,) = forked_blows.play([as_fork(cell)]).values()
     assert not forked.failure, forked.failure
     assert forked.history == real
     assert forked.row == row
+
+
+@pytest.mark.parametrize("run", dict.fromkeys(cell.run for cell in ELSEWHERE))
+def test_a_forked_blow_is_healed(run: str) -> None:
+    """The fork makes the same ``assert_healed`` as the test of real blows."""
+    results = forked_blows.play([as_fork(cell) for cell in ELSEWHERE if cell.run == run])
+    for cell, result in results.items():
+        assert not result.failure, f"{cell}: {result.failure}"
+        assert not result.left_out, cell
+
+
+def as_fork(cell: Cell) -> Cell:
+    return replace(cell, way="sigterm") if cell.way == "ctrl-c" else cell
 
 
 def test_an_outage_is_seen_as_one_before_it_is_healed(here: Place) -> None:

@@ -19,7 +19,7 @@ BRIDGES = "3: vmbr0: <UP>\n4: vmbr1: <UP>\n5: dmz: <UP>"
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", in_turn(range(1, 301), lambda seed: seed in (1, 2, 3, 4, 5, 145, 177)))
+@pytest.mark.parametrize("seed", in_turn(range(1, 301), lambda seed: seed in (1, 145, 177)))
 def test_guests_end_where_the_model_says(seed: int) -> None:
     """Each HA guest restarts on one of the expected nodes. Only one that its rules leave no node stays down."""
     spec = simulator_spec(load(Path("site.yml"), json.dumps(draw(seed).inventory()).encode()).model)

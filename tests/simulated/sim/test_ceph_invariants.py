@@ -3,12 +3,13 @@
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_pveha.sim.world.ceph import Group
 from pytest_pveha.sim.world.ceph.wires import CLUSTER, PUBLIC
 from tests.support.ceph_kit import CephSite
+from tests.support.fuzzing import budget, tries
 
 pytestmark = pytest.mark.slow
 
@@ -83,42 +84,52 @@ def state_follows(group: Group) -> None:
         assert all(group.held[osd] == 0 for osd in group.acting)
 
 
-@settings(max_examples=30, deadline=None)
-@given(st.lists(st.tuples(ACTS, st.integers(1, 90)), max_size=14), st.integers(1, 3))
-def test_whatever_is_done_the_sums_are_right_and_it_heals(acts: list[tuple[Any, int]], seed: int) -> None:
+@budget(6, 30)
+def test_whatever_is_done_the_sums_are_right_and_it_heals(examples: int) -> None:
     """After each act and a while all adds up; and mended everywhere it is clean again, with every copy where it was."""
-    site = CephSite(nodes=4, seed=seed, ceph={"pgs": 16, "fill": 0.002, "mons": 3})
-    before = {group: group.acting for group in site.ceph.groups}
-    for (what, which), seconds in acts:
-        act(site, what, which)
+
+    @tries(examples)
+    @given(st.lists(st.tuples(ACTS, st.integers(1, 90)), max_size=14), st.integers(1, 3))
+    def play(acts: list[tuple[Any, int]], seed: int) -> None:
+        site = CephSite(nodes=4, seed=seed, ceph={"pgs": 16, "fill": 0.002, "mons": 3})
+        before = {group: group.acting for group in site.ceph.groups}
+        for (what, which), seconds in acts:
+            act(site, what, which)
+            right(site)
+            site.play(seconds)
+            right(site)
+        act(site, "none", 0)
+        for number in range(1, 5):
+            site.world.chassis(f"pve{number}", "on")
+            act(site, "heal", number)
+        site.play(10)  # a BMC takes its time
+        site.until(lambda: all(node.running for node in site.world.nodes.values()), 200)
+        site.play(30)
+        for number in range(8):
+            act(site, "start", number)
+            act(site, "in", number)
+        site.until(lambda: site.clean() and all(osd.up for osd in site.ceph.osds.values()), 3600)
         right(site)
-        site.play(seconds)
-        right(site)
-    act(site, "none", 0)
-    for number in range(1, 5):
-        site.world.chassis(f"pve{number}", "on")
-        act(site, "heal", number)
-    site.play(10)  # a BMC takes its time
-    site.until(lambda: all(node.running for node in site.world.nodes.values()), 200)
-    site.play(30)
-    for number in range(8):
-        act(site, "start", number)
-        act(site, "in", number)
-    site.until(lambda: site.clean() and all(osd.up for osd in site.ceph.osds.values()), 3600)
-    right(site)
-    assert {group: group.acting for group in site.ceph.groups} == before
-    assert not site.ceph.io.blocked
+        assert {group: group.acting for group in site.ceph.groups} == before
+        assert not site.ceph.io.blocked
+
+    play()
 
 
-@settings(max_examples=25, deadline=None)
-@given(st.lists(st.tuples(ACTS, st.integers(1, 90)), max_size=10), st.integers(1, 4))
-def test_what_was_acknowledged_survives_any_one_host(acts: list[tuple[Any, int]], lost: int) -> None:
+@budget(5, 25)
+def test_what_was_acknowledged_survives_any_one_host(examples: int) -> None:
     """With min_size 2, by hosts: whatever host is lost for good, another took part in each group's last writes."""
-    site = CephSite(nodes=4, ceph={"pgs": 16, "fill": 0.002, "mons": 3})
-    for (what, which), seconds in acts:
-        act(site, what, which)
-        site.play(seconds)
-        for group in site.ceph.groups:
-            if group.pool.min_size >= 2:
-                hosts = {site.ceph.osds[osd].host for osd in group.fresh}
-                assert hosts - {f"pve{lost}"}, group.name
+
+    @tries(examples)
+    @given(st.lists(st.tuples(ACTS, st.integers(1, 90)), max_size=10), st.integers(1, 4))
+    def play(acts: list[tuple[Any, int]], lost: int) -> None:
+        site = CephSite(nodes=4, ceph={"pgs": 16, "fill": 0.002, "mons": 3})
+        for (what, which), seconds in acts:
+            act(site, what, which)
+            site.play(seconds)
+            for group in site.ceph.groups:
+                if group.pool.min_size >= 2:
+                    hosts = {site.ceph.osds[osd].host for osd in group.fresh}
+                    assert hosts - {f"pve{lost}"}, group.name
+
+    play()

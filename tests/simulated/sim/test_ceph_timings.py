@@ -8,11 +8,11 @@ import pytest
 from pytest_pveha.sim.world.ceph.wires import CLUSTER, PUBLIC
 from pytest_pveha.sim.world.network import Chain, FirewallRule, FirewallTable
 from tests.support.ceph_kit import CephSite
-from tests.support.proof import quick_first
+from tests.support.proof import one_seed_by_day
 
 pytestmark = pytest.mark.slow
 
-SEEDS = quick_first(1, range(1, 6))
+SEEDS = one_seed_by_day(range(1, 6))
 STRETCHED: dict[str, Any] = {
     "nodes": 4,
     "rooms": ("a", "b"),

@@ -3,9 +3,9 @@
 import pytest
 
 from tests.support.ha_kit import Site, guest
-from tests.support.proof import quick_first
+from tests.support.proof import one_seed_by_day
 
-SEEDS = quick_first(1, range(1, 13))
+SEEDS = one_seed_by_day(range(1, 13))
 GUESTS = (guest(101, "pve1"), guest(103, "pve3"), guest(102, "pve2"))
 
 

@@ -9,9 +9,9 @@ import pytest
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world import World
 from tests.support.ha_kit import Site, guest
-from tests.support.proof import quick_first
+from tests.support.proof import one_seed_by_day
 
-SEEDS = quick_first(1, range(1, 25))
+SEEDS = one_seed_by_day(range(1, 25))
 THREE = (guest(101, "pve1"), guest(102, "pve2"), guest(103, "pve3"))
 
 
@@ -105,7 +105,7 @@ def test_basic4_network_comes_after_the_boot() -> None:
     assert site.healthy()
 
 
-@pytest.mark.parametrize("seed", quick_first(1, range(1, 9)))
+@pytest.mark.parametrize("seed", one_seed_by_day(range(1, 9)))
 def test_basic2_master_crashes_while_a_fence_is_pending(seed: int) -> None:
     """The node in state `fence` does not become master though it is back first; another one finishes the fence."""
     site = Site(*THREE, seed=seed, boot_seconds=5)
@@ -196,7 +196,7 @@ def test_rule_7_an_isolated_node_resets_itself_in_time(seed: int) -> None:
     assert site.during(start, "acknowledged", node=victim) - reset >= 40
 
 
-@pytest.mark.parametrize("seed", quick_first(1, range(1, 9)))
+@pytest.mark.parametrize("seed", one_seed_by_day(range(1, 9)))
 def test_rule_8_a_fenced_node_waits_for_its_own_lock(seed: int) -> None:
     """The master that fenced it holds its lock for 120 s: a service placed there meanwhile is `starting` until then."""
     site, victim, vmid = loaded(seed, boot_seconds=5)
@@ -242,7 +242,7 @@ def test_a_node_that_is_fenced_twice_by_one_master(seed: int) -> None:
     assert told == [[taken], [f"lost {lock} - can't get cfs lock", taken]]
 
 
-@pytest.mark.parametrize("seed", quick_first(1, range(1, 9)))
+@pytest.mark.parametrize("seed", one_seed_by_day(range(1, 9)))
 def test_rule_9_black_start(seed: int) -> None:
     """After a loss of all power the stale locks hold everything up: HA is back about 123 s after power-on."""
     site = Site(*THREE, seed=seed, boot_seconds=1)
@@ -258,7 +258,7 @@ def test_rule_9_black_start(seed: int) -> None:
     assert site.healthy()
 
 
-@pytest.mark.parametrize("seed", quick_first(1, range(1, 9)))
+@pytest.mark.parametrize("seed", one_seed_by_day(range(1, 9)))
 def test_a_clean_black_start_needs_no_lock_to_expire(seed: int) -> None:
     """Without locks left over, master and guests are back within a minute of power-on."""
     site = Site(*THREE, seed=seed, boot_seconds=1)
@@ -275,7 +275,7 @@ def test_a_clean_black_start_needs_no_lock_to_expire(seed: int) -> None:
     assert site.healthy()
 
 
-@pytest.mark.parametrize("seed", quick_first(1, range(1, 9)))
+@pytest.mark.parametrize("seed", one_seed_by_day(range(1, 9)))
 def test_quorumloss_two_of_three_nodes_cut(seed: int) -> None:
     """The survivor loses quorum at 7 s, fences nobody, keeps its guest, and is reset by its own watchdog."""
     site = Site(*THREE, seed=seed)
@@ -290,7 +290,7 @@ def test_quorumloss_two_of_three_nodes_cut(seed: int) -> None:
     assert site.since(start, "fence") is None
 
 
-@pytest.mark.parametrize("seed", quick_first(1, range(1, 9)))
+@pytest.mark.parametrize("seed", one_seed_by_day(range(1, 9)))
 def test_several_nodes_lost_with_quorum(seed: int) -> None:
     """Two of five nodes die at once: both are fenced and recovered in parallel, within the times of one."""
     five = [guest(100 + n, f"pve{n}") for n in range(1, 6)]
@@ -304,7 +304,7 @@ def test_several_nodes_lost_with_quorum(seed: int) -> None:
     assert all(site.during(start, "guest_process_start", vmid=100 + int(name[-1])) <= 165 for name in (first, second))
 
 
-@pytest.mark.parametrize("seed", quick_first(1, range(1, 9)))
+@pytest.mark.parametrize("seed", one_seed_by_day(range(1, 9)))
 def test_a_killed_guest_is_started_within_a_round(seed: int) -> None:
     """0 to 10 s: its state stays `started`, no retry is counted, pid and start are new."""
     site = Site(*THREE, seed=seed)

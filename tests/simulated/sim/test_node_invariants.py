@@ -1,11 +1,12 @@
 """What holds in every history of nodes that are parted, whose daemons are stopped, killed and stood still."""
 
 import pytest
-from hypothesis import example, given, settings
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from pytest_pveha.sim.world.network import IN, Chain, FirewallRule, FirewallTable
 from tests.simulated.sim.test_world_invariants import Checked
+from tests.support.fuzzing import budget, tries
 
 UNITS = ("corosync", "pve-cluster", "pve-ha-crm", "pve-ha-lrm", "watchdog-mux", "pveproxy")
 ACTS = st.lists(
@@ -59,24 +60,27 @@ def heal(checked: Checked) -> None:
 
 
 @pytest.mark.slow
-@settings(max_examples=60, deadline=None, derandomize=True)
-@given(seed=st.integers(1, 10_000), nodes=st.sampled_from([2, 3, 4, 5]), acts=ACTS)
-@example(seed=1, nodes=3, acts=[("stop corosync", 0, 0, "corosync", 118.0), ("STOP", 0, 0, "corosync", 0.0)])
-def test_no_guest_runs_twice_whatever_is_done_to_nodes(
-    seed: int, nodes: int, acts: list[tuple[str, int, int, str, float]]
-) -> None:
+@budget(12, 60)
+def test_no_guest_runs_twice_whatever_is_done_to_nodes(examples: int) -> None:
     """No guest ever runs on two nodes, no two rings have quorum, and with everything undone all is well."""
-    site = {"nodes": nodes, "rules": "none", "shutdown_policy": "conditional", "crs": "basic", "acpi": True}
-    checked = Checked(seed, site)
-    checked.play(20)
-    for what, number, other, unit, pause in acts:
-        act(checked, what, number, other, unit)
-        checked.play(pause)
-    checked.play(100)
-    heal(checked)
-    checked.play(1500)
-    world = checked.world
-    assert {frozenset(node.members) for node in world.nodes.values()} == {frozenset(range(1, nodes + 1))}
-    assert set(world.pmxcfs.store.manager["node_status"].values()) == {"online"}
-    assert [node.crm_state for node in world.nodes.values()].count("master") == 1
-    assert all(guest.answering for guest in world.guests.values())
+
+    @tries(examples)
+    @given(seed=st.integers(1, 10_000), nodes=st.sampled_from([2, 3, 4, 5]), acts=ACTS)
+    @example(seed=1, nodes=3, acts=[("stop corosync", 0, 0, "corosync", 118.0), ("STOP", 0, 0, "corosync", 0.0)])
+    def play(seed: int, nodes: int, acts: list[tuple[str, int, int, str, float]]) -> None:
+        site = {"nodes": nodes, "rules": "none", "shutdown_policy": "conditional", "crs": "basic", "acpi": True}
+        checked = Checked(seed, site)
+        checked.play(20)
+        for what, number, other, unit, pause in acts:
+            act(checked, what, number, other, unit)
+            checked.play(pause)
+        checked.play(100)
+        heal(checked)
+        checked.play(1500)
+        world = checked.world
+        assert {frozenset(node.members) for node in world.nodes.values()} == {frozenset(range(1, nodes + 1))}
+        assert set(world.pmxcfs.store.manager["node_status"].values()) == {"online"}
+        assert [node.crm_state for node in world.nodes.values()].count("master") == 1
+        assert all(guest.answering for guest in world.guests.values())
+
+    play()

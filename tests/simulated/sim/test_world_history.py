@@ -12,9 +12,9 @@ from pytest_pveha.sim.spec import SiteSpec
 from pytest_pveha.sim.timeline import Timeline
 from pytest_pveha.sim.world import Node, Refused, World
 from pytest_pveha.terms.verdicts import WORST_FIRST
-from tests.support.proof import quick_first
+from tests.support.proof import one_seed_by_day
 
-SEEDS = quick_first(1, range(1, 61))
+SEEDS = one_seed_by_day(range(1, 61))
 ROOT = Path(__file__).parents[3]
 
 
@@ -190,7 +190,7 @@ def test_a_short_isolation_harms_nobody() -> None:
     assert boots == {n.name: n.boot_id for n in site.world.nodes.values()}
 
 
-@pytest.mark.parametrize("seed", quick_first(1, range(1, 16)))
+@pytest.mark.parametrize("seed", one_seed_by_day(range(1, 16)))
 def test_power_on_brings_the_node_back(seed: int) -> None:
     """Powered on again, the node boots, joins, is online to the HA manager, and its guests stay where they are."""
     site = Site(seed)
@@ -229,7 +229,7 @@ def test_right_after_boot_the_node_list_says_unknown() -> None:
     assert site.world.cluster_view(other).node_status[victim] == "online"
 
 
-@pytest.mark.parametrize("seed", quick_first(1, range(1, 16)))
+@pytest.mark.parametrize("seed", one_seed_by_day(range(1, 16)))
 def test_a_service_waits_for_the_lock_of_a_returned_node(seed: int) -> None:
     """A fenced node that is soon back cannot have its own lock until the master's claim on it has expired."""
     site = Site(seed, boot_seconds=20)
@@ -247,7 +247,7 @@ def test_a_service_waits_for_the_lock_of_a_returned_node(seed: int) -> None:
     assert 120 <= own - taken <= 195
 
 
-@pytest.mark.parametrize("seed", quick_first(1, range(1, 16)))
+@pytest.mark.parametrize("seed", one_seed_by_day(range(1, 16)))
 def test_whole_cluster_power_loss(seed: int) -> None:
     """After a loss of all power, HA is back about 123 s after userland: stale locks hold everything up."""
     site = Site(seed)
@@ -477,7 +477,7 @@ def test_every_defect_says_who_catches_it() -> None:
         assert defect.how_it_comes_about
 
 
-@pytest.mark.parametrize("seed", quick_first(1, range(1, 11)))
+@pytest.mark.parametrize("seed", one_seed_by_day(range(1, 11)))
 def test_never_fences(seed: int) -> None:
     """The dead node stays unknown; back again it starts its guests itself, and the site is whole."""
     site = Site(seed, ("never-fences",))
@@ -491,7 +491,7 @@ def test_never_fences(seed: int) -> None:
     assert site.healthy()
 
 
-@pytest.mark.parametrize("seed", quick_first(1, range(1, 11)))
+@pytest.mark.parametrize("seed", one_seed_by_day(range(1, 11)))
 def test_guest_does_not_restart(seed: int) -> None:
     """The recovered guest cannot start where it is put and ends in error; disabled and moved home it runs again."""
     site = Site(seed, ("guest-does-not-restart",))
@@ -525,7 +525,7 @@ def test_slow_recovery() -> None:
 
 
 @pytest.mark.parametrize("role", ["slave", "master"])
-@pytest.mark.parametrize("seed", quick_first(1, range(1, 11)))
+@pytest.mark.parametrize("seed", one_seed_by_day(range(1, 11)))
 def test_other_node_reboots_too(seed: int, role: str) -> None:
     """Another node has a new boot id within a minute, no third one, and the guests are recovered."""
     site = Site(seed, ("other-node-reboots-too",))
@@ -544,7 +544,7 @@ def test_other_node_reboots_too(seed: int, role: str) -> None:
 
 
 @pytest.mark.parametrize("role", ["slave", "master"])
-@pytest.mark.parametrize("seed", quick_first(1, range(1, 11)))
+@pytest.mark.parametrize("seed", one_seed_by_day(range(1, 11)))
 def test_recovers_before_death(seed: int, role: str) -> None:
     """The guest runs elsewhere seconds after the membership loss, while the dead node's lock is still young."""
     site = Site(seed, ("recovers-before-death",))

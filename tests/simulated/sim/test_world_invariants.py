@@ -3,13 +3,14 @@
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.spec import POLICIES, SiteSpec
 from pytest_pveha.sim.timeline import Timeline
 from pytest_pveha.sim.world import Node, Refused, World
+from tests.support.fuzzing import budget, tries
 
 LIFETIME = 120
 
@@ -211,35 +212,41 @@ def broken(seed: int, site: dict[str, Any], acts: list[tuple[str, int, float]]) 
 
 
 @pytest.mark.slow
-@settings(max_examples=60, deadline=None, derandomize=True)
-@given(seed=st.integers(1, 10_000), site=SITES, acts=ACTS)
-def test_no_guest_runs_twice_and_every_site_heals(
-    seed: int, site: dict[str, Any], acts: list[tuple[str, int, float]]
-) -> None:
+@budget(12, 60)
+def test_no_guest_runs_twice_and_every_site_heals(examples: int) -> None:
     """No guest ever runs on two nodes, quorum is exact, no lock is taken young, and with everything on all is well."""
-    checked = broken(seed, site, acts)
-    nodes = site["nodes"]
-    checked.play(20)
-    checked.repair()
-    checked.play(1000)
-    world = checked.world
-    assert {frozenset(node.members) for node in world.nodes.values()} == {frozenset(range(1, nodes + 1))}
-    assert set(world.pmxcfs.store.manager["node_status"].values()) == {"online"}
-    assert [node.crm_state for node in world.nodes.values()].count("master") == 1
-    assert all(guest.answering for guest in world.guests.values())
-    states = [service["state"] for service in world.pmxcfs.store.manager["service_status"].values()]
-    assert set(states) == {"started"}
+
+    @tries(examples)
+    @given(seed=st.integers(1, 10_000), site=SITES, acts=ACTS)
+    def play(seed: int, site: dict[str, Any], acts: list[tuple[str, int, float]]) -> None:
+        checked = broken(seed, site, acts)
+        nodes = site["nodes"]
+        checked.play(20)
+        checked.repair()
+        checked.play(1000)
+        world = checked.world
+        assert {frozenset(node.members) for node in world.nodes.values()} == {frozenset(range(1, nodes + 1))}
+        assert set(world.pmxcfs.store.manager["node_status"].values()) == {"online"}
+        assert [node.crm_state for node in world.nodes.values()].count("master") == 1
+        assert all(guest.answering for guest in world.guests.values())
+        states = [service["state"] for service in world.pmxcfs.store.manager["service_status"].values()]
+        assert set(states) == {"started"}
+
+    play()
 
 
 @pytest.mark.slow
-@settings(max_examples=10, deadline=None, derandomize=True)
-@given(seed=st.integers(1, 10_000), site=SITES, acts=ACTS)
-def test_the_same_seed_plays_the_same_history(
-    seed: int, site: dict[str, Any], acts: list[tuple[str, int, float]]
-) -> None:
+@budget(3, 10)
+def test_the_same_seed_plays_the_same_history(examples: int) -> None:
     """What is done to two worlds of one seed has the same truth and the same journals, line by line."""
-    one = broken(seed, site, acts)
-    other = broken(seed, site, acts)
-    assert one.history == other.history
-    for name, node in one.world.nodes.items():
-        assert node.journal == other.world.nodes[name].journal
+
+    @tries(examples)
+    @given(seed=st.integers(1, 10_000), site=SITES, acts=ACTS)
+    def play(seed: int, site: dict[str, Any], acts: list[tuple[str, int, float]]) -> None:
+        one = broken(seed, site, acts)
+        other = broken(seed, site, acts)
+        assert one.history == other.history
+        for name, node in one.world.nodes.items():
+            assert node.journal == other.world.nodes[name].journal
+
+    play()

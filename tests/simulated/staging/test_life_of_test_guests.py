@@ -180,11 +180,17 @@ def interrupted_at(step: int, name: str, *, reset: bool) -> bool:
     return True
 
 
+KILLED_ON = [(name, reset) for name in list(SITES)[1:] for reset in (False, True)]
+
+
 @pytest.mark.parametrize(
     ("name", "reset", "stride"),
     [
         ("empty", False, 7),
-        *(pytest.param(name, reset, 1, marks=pytest.mark.slow) for name in list(SITES)[1:] for reset in (False, True)),
+        pytest.param("empty", False, 1, marks=pytest.mark.slow),
+        *(pytest.param(name, reset, 5, marks=pytest.mark.slow) for name, reset in KILLED_ON[1:]),
+        # the same with the steps between
+        *(pytest.param(name, reset, 1, marks=pytest.mark.night) for name, reset in KILLED_ON[1:]),
     ],
 )
 def test_kill_after_any_step_is_healed(name: str, reset: bool, stride: int) -> None:

@@ -147,7 +147,8 @@ def test_after_a_failed_command_nothing_reboots_and_continue_skips_what_is_done(
     assert not any(stale.values())
 
 
-@pytest.mark.parametrize("blow", [signal.SIGINT, signal.SIGHUP, signal.SIGKILL])
+# SIGHUP repeats SIGINT: one handler gets both
+@pytest.mark.parametrize("blow", [signal.SIGINT, pytest.param(signal.SIGHUP, marks=pytest.mark.night), signal.SIGKILL])
 def test_the_command_outlives_a_signal_and_only_a_release_brings_production_back(shop, blow):
     watch = oracle.watch(shop.here.folder)
     folder = shop.here.folder
