@@ -70,6 +70,7 @@ def kinds(outcome: Outcome, **wanted: Any) -> list[str]:
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("in_process")
 def test_a_dead_man_that_acts_makes_the_test_invalid(here: Place) -> None:
     """A run that was held up finds that the nodes have undone its fault: what it measured proves nothing."""
     run = played(here, here.inventory(), "held_too_long")
@@ -85,6 +86,7 @@ def acts(run: Outcome) -> list[tuple[int, int]]:
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("in_process")
 def test_a_dead_man_that_acts_after_the_heal_harms_nothing(here: Place) -> None:
     """Out of reach when its fault was healed, and acting on an undone fault: on record, and no reason to doubt.
 
@@ -101,6 +103,7 @@ def test_a_dead_man_that_acts_after_the_heal_harms_nothing(here: Place) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("in_process")
 def test_a_dead_man_found_late_that_acted_in_time_makes_the_test_invalid(here: Place) -> None:
     """Nobody could ask when it was healed; found later, the time at which it acted is what counts."""
     run = played(here, here.inventory(), "act_in_time")
@@ -110,6 +113,7 @@ def test_a_dead_man_found_late_that_acted_in_time_makes_the_test_invalid(here: P
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("in_process")
 def test_a_dead_man_out_of_reach_is_found_as_soon_as_its_node_is_back(here: Place) -> None:
     """It is disarmed then, before it would have acted."""
     run = played(here, here.inventory(), "found_in_time")
@@ -117,6 +121,7 @@ def test_a_dead_man_out_of_reach_is_found_as_soon_as_its_node_is_back(here: Plac
     assert "fault.fired" not in kinds(run)
 
 
+@pytest.mark.usefixtures("in_process")
 def test_a_dead_man_that_cannot_be_relied_on_refuses_the_fault(here: Place) -> None:
     """Without a tool for the BMC on any other node nobody could switch the victim on again: nothing is broken."""
     run = played(here, here.inventory(missing_tools=["ipmitool"]), "power_cut")
@@ -127,6 +132,7 @@ def test_a_dead_man_that_cannot_be_relied_on_refuses_the_fault(here: Place) -> N
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("in_process")
 def test_one_of_two_that_could_is_too_few(here: Place) -> None:
     """Of two other nodes one has no tool for the BMC: two are promised, so nothing is broken."""
     tools = [{"name": "pve3", "missing_tools": ["ipmitool"]}]
@@ -136,6 +142,7 @@ def test_one_of_two_that_could_is_too_few(here: Place) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("in_process")
 def test_a_dead_man_that_does_not_reach_the_pdu_refuses_the_mains_cut(here: Place) -> None:
     """Where the inventory says how nodes switch outlets on and none can, the outlets stay on."""
     run = played(here, here.inventory(pdus=True, missing_tools=["curl"]), "test_mains_cut")
@@ -145,6 +152,7 @@ def test_a_dead_man_that_does_not_reach_the_pdu_refuses_the_mains_cut(here: Plac
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("in_process")
 def test_a_node_that_alone_could_undo_it_is_named(here: Place) -> None:
     """Of two nodes there is no second one that could switch the victim on: the record and the person know."""
     device = {"quorum_device": {"host": "10.99.9.9", "algorithm": "ffsplit"}}
@@ -160,6 +168,7 @@ def test_a_node_that_alone_could_undo_it_is_named(here: Place) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("test", ["evacuation_outlasts_its_fault", "healed_during_the_evacuation"])
+@pytest.mark.usefixtures("in_process")
 def test_nothing_interrupts_an_evacuation_that_progresses(here: Place, test: str) -> None:
     """Neither the sentinel, nor a dead-man, nor healing, although the migrations take twenty minutes."""
     slow = {"guest_memory": "32 GiB", "node_memory": "512 GiB", "migration_bandwidth": "28 MiB"}
@@ -171,6 +180,7 @@ def test_nothing_interrupts_an_evacuation_that_progresses(here: Place, test: str
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("in_process")
 def test_a_fault_may_not_last_longer_than_declared(here: Place) -> None:
     """The sentinel ends it before the dead-man does, and the campaign with it."""
     run = played(here, here.inventory(), "longer_than_declared")
@@ -182,6 +192,7 @@ def test_a_fault_may_not_last_longer_than_declared(here: Place) -> None:
     assert all(line.data["low"] > heal for line in run.journal if line.kind == "fault.fired")
 
 
+@pytest.mark.usefixtures("in_process")
 def test_the_watchdog_is_never_stopped(here: Place) -> None:
     """The refusal says why, and nothing was stopped."""
     run = played(here, here.inventory(), "never_the_watchdog")
@@ -191,6 +202,7 @@ def test_the_watchdog_is_never_stopped(here: Place) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("in_process")
 def test_the_other_side_keeps_a_cut_that_the_victim_forgets(here: Place) -> None:
     """Its own rules go with its reset; it is back within the cut, and no member before that is healed."""
     run = played(here, here.inventory(boot_seconds=40), "outlasts_a_reset")
@@ -205,6 +217,7 @@ def test_the_other_side_keeps_a_cut_that_the_victim_forgets(here: Place) -> None
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("in_process")
 def test_a_cut_of_two_nodes_is_tried_for_a_moment_first(here: Place) -> None:
     """Fifteen seconds with dead-men of twenty-five on every node, then whole again, then the cut itself."""
     run = played(here, nodes(here.inventory(), 5), "two_cut_off")

@@ -7,6 +7,8 @@ from tests.support import whole_run
 from tests.support.found import codes
 from tests.support.whole_run import ROOT, Outcome, Place
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 SUITE = ROOT / "suites" / "nodes" / "test_power_loss.py"
 
 

@@ -19,6 +19,8 @@ from tests.support.proof import in_turn
 from tests.support.refusing import cut, refused
 from tests.support.whole_run import ROOT, Outcome, Place
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 EXIT = {"accepted": 0, "rejected": 1, "invalid": 6, "inconclusive": 6, "not proven": 6, "dirty": 7}
 """Exit code by the run's verdict."""
 WORDS = {
@@ -116,7 +118,6 @@ def alone(name: str) -> bool:
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("in_process")
 @pytest.mark.parametrize("name", in_turn([name for name in CATCHES if name not in REFUSED], alone))
 def test_the_defect_is_caught_and_named(name: str) -> None:
     """With that defect its test has the promised verdict, the cause is named everywhere, and the site is left whole."""

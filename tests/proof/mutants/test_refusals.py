@@ -470,6 +470,7 @@ def test_after_the_short_cut_the_site_is_asked_again() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("in_process")
 def test_a_sound_site_with_ceph_is_not_refused() -> None:
     """Degraded placement groups stop nothing and are clean again; a container that no boot starts is started again."""
     extra = [{"id": "ct:109", "node": "pve1", "ha": False, "onboot": False}]

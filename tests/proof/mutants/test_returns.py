@@ -9,6 +9,8 @@ from pytest_pveha.sim.defects import DEFECTS
 from tests.support import whole_run
 from tests.support.whole_run import Outcome
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 SUITE = whole_run.ROOT / "tests" / "support" / "short_suite.py"
 
 AFTER_RETURN = (

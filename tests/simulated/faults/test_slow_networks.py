@@ -61,6 +61,7 @@ OLD_CONSENT = {
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("in_process")
 def test_strong_values_are_brief_and_an_old_consent_fills_no_network(tmp_path: Path) -> None:
     """The delay is tried first, and its dead-men act before a watchdog. Saturation is left out without harm."""
     (suite := tmp_path / "test_strong.py").write_text(STRONG)

@@ -1,6 +1,9 @@
 """Benches under short paths: a Unix socket's path may have 107 bytes."""
 
+import json
+import os
 import shutil
+import signal
 import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -8,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.handles.sim_client.clock import stop_site
 from tests.simulated.plugin.plugin_kit import Bench
 
 
@@ -25,7 +27,8 @@ def new_bench() -> Iterator[Callable[[], Bench]]:
     for bench in made:
         for path in bench.sites:
             with suppress(OSError):
-                stop_site(path.parent / "baton")
+                # A site in a command's process doesn't hear a request to stop.
+                os.kill(json.loads(path.read_text())["pid"], signal.SIGTERM)
         shutil.rmtree(bench.root, ignore_errors=True)
 
 

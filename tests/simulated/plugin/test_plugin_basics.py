@@ -9,6 +9,8 @@ import pytest
 from pytest_pveha.inventory import load
 from tests.simulated.plugin.plugin_kit import ROOT, Bench, Result
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 TESTS = """
 import pytest
 pytest.register_assert_rewrite("library")

@@ -12,6 +12,8 @@ from pytest_pveha.errors import InventoryError
 from pytest_pveha.inventory import load
 from tests.simulated.plugin.plugin_kit import SITE, Bench, Result
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 NASTY = (
     "<script>alert(1)</script>\"'`$(touch pwned); touch pwned #"
     "\x1b[2J\x1b]0;owned\x07\u202e\x00]]>&amp;%s{{7*7}}../../\n.. x"

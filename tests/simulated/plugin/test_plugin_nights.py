@@ -6,6 +6,8 @@ import pytest
 
 from tests.simulated.plugin.plugin_kit import Bench
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 TWO = '''
 @pytest.mark.destructive(expected="10 min", breaks="guest-killed")
 def test_never_proven(run):
@@ -47,7 +49,6 @@ def test_larger(run):
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("in_process")
 def test_a_cancelled_test_waits_until_the_failed_one_has_a_result(new_bench: Callable[[], Bench]) -> None:
     bench = new_bench()
     bench.suite(REPEATED)

@@ -11,6 +11,8 @@ from tests.simulated.plugin.plugin_kit import Bench
 from tests.simulated.plugin.test_plugin_history import when
 from tests.simulated.plugin.test_plugin_runs import OUTAGE
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 
 def pveha(bench: Bench, *words: str) -> tuple[int, str]:
     """The exit code and output of a command that only reads the bench's folders."""

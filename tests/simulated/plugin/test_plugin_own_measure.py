@@ -4,6 +4,8 @@ import pytest
 
 from tests.simulated.plugin.plugin_kit import Bench
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 OWN = '''
 from pytest_pveha.judge.measured import counted
 from pytest_pveha.judge.registry import Definition, Measure

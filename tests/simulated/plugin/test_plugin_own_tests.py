@@ -111,6 +111,7 @@ def test_without_fault(guests):
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("in_process")
 def test_an_assert_after_a_fault_is_a_claim(bench: Bench) -> None:
     bench.suite(ASSERTING)
     result = bench.armed("-m", "destructive")

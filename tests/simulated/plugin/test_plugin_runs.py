@@ -24,6 +24,8 @@ from pytest_pveha.run.run import Run
 from tests.simulated.plugin.plugin_kit import CALM, ROOT, SITE, Bench, Result
 from tests.support.warm_start import COLD
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 OUTAGE = '''
 @pytest.mark.destructive(blast="one node", expected="12 min")
 @pytest.mark.roles("other")
@@ -95,9 +97,12 @@ def key(bench: Bench) -> str:
     return str(path)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def outage(new_bench: MakeBench) -> tuple[Bench, Result]:
-    """An accepted outage, with everything that is installed loaded, signed, and reports of the user's own."""
+    """An accepted outage, with everything that is installed loaded, signed, and reports of the user's own.
+
+    A cold start keeps real sockets and the real supervisor.
+    """
     bench = new_bench()
     bench.suite(OUTAGE)
     return bench, bench.armed(
@@ -105,7 +110,7 @@ def outage(new_bench: MakeBench) -> tuple[Bench, Result]:
     )
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def mixed(new_bench: MakeBench) -> tuple[Bench, Result]:
     """A run in which every way of not being accepted without a fault occurs."""
     bench = new_bench()
@@ -130,7 +135,7 @@ def stuck(bench: Bench) -> None:
     )
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def dirty(new_bench: MakeBench) -> tuple[Bench, Result]:
     """A run whose fault cannot be undone."""
     bench = new_bench()
@@ -528,7 +533,7 @@ def test_dirty_blocks_the_next_run(dirty: tuple[Bench, Result]) -> None:
 # --- parts -------------------------------------------------------------------------------------------------------
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def parts(new_bench: MakeBench) -> Bench:
     """A project with calm suites in three files, one of which looks only, and a foreign test."""
     bench = new_bench()
@@ -608,7 +613,7 @@ def test_left_out_of_an_installation(new_bench: MakeBench) -> None:
     """Suites named as modules have the same ids however they are asked for, and those passed over are listed."""
     bench = new_bench()
     package = bench.root / "lib" / "pytest_pveha"
-    shutil.copytree(ROOT / "pytest_pveha", package, ignore=shutil.ignore_patterns("__pycache__"))
+    shutil.copytree(ROOT / "pytest_pveha", package)  # with its bytecode, which takes seconds to compile
     shutil.copytree(ROOT / "suites", package / "suites", ignore=shutil.ignore_patterns("__pycache__"))
     bench.file("pytest.ini", "[pytest]\npveha = true\naddopts = --pyargs -p no:pytest11.testinfra\n")
     asked = ("pytest_pveha.suites.fencing.test_fence_paths", "-m", "readiness", "--inventory", "sim.yml")

@@ -210,6 +210,7 @@ def test_signal_before_anything_is_broken(bench: Bench) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("in_process")
 def test_first_failure_stops_with_x(bench: Bench) -> None:
     """With -x the run ends at the first test not accepted; the rest is listed as not run, the record sealed."""
     bench.suite(
@@ -374,6 +375,7 @@ FAILING = '@pytest.mark.destructive\ndef test_known(run):\n    """Is known to fa
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("last_day", "verdict", "code"), [("2999-12-31", "waived", 0), ("2020-01-01", "rejected", 1)])
+@pytest.mark.usefixtures("in_process")
 def test_a_waiver_counts_until_its_last_day(bench: Bench, last_day: str, verdict: str, code: int) -> None:
     """A waived test is not run, and listed with reason, owner and last day; after that day it counts again."""
     bench.suite(FAILING + CALM.format("fine"))

@@ -9,6 +9,8 @@ from tests.simulated.plugin.plugin_kit import CALM, SITE, Bench
 from tests.support.signer import vouched_for
 from tests.support.timestamp_authority import Authority, serving
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 
 @pytest.mark.slow
 def test_a_run_is_timestamped_at_once_or_later(bench: Bench) -> None:

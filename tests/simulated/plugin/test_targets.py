@@ -10,6 +10,8 @@ from tests.proof.mutants.sites import SITES, guests_on
 from tests.support import whole_run
 from tests.support.whole_run import Outcome, Place
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 ONE_EACH = {"guests": guests_on("pve1", "pve2", "pve3")}
 PINNED = {"licence": {"affinity": "node", "guests": ["vm:101"], "nodes": {"pve1": 1}, "strict": True}}
 CONSENT = {
@@ -278,7 +280,6 @@ def test_a_test_with_the_name_of_one_of_ours_does_not_replace_it(words: list[str
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("in_process")
 def test_an_untried_watchdog_fails_its_own_test_and_no_partition_follows() -> None:
     """The command line selects only the partition. The consent grants the watchdog's test too."""
     blocks = {**ONE_EACH, "consent": {**CONSENT, "faults": ["network", "process"]}}
@@ -331,7 +332,6 @@ def test_hang(victim, faults, run):
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("in_process")
 def test_no_node_hangs_after_the_test_of_its_watchdog_was_refused() -> None:
     with whole_run.place() as here:
         (own := here.folder / "test_own.py").write_text(REFUSED_WATCHDOG)

@@ -13,6 +13,8 @@ from tests.support.verdict_schema import validate_verdict
 from tests.support.warm_start import run_pytest
 from tests.support.whole_run import ROOT, Outcome, Place
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 LINK = "suites/quorum/test_link_loss.py::test_loss_of_a_link_everywhere"
 POWER = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
 BLOCKS = {

@@ -16,6 +16,8 @@ from pytest_pveha.run.result_files import declared_key
 from pytest_pveha.terms.refusals import SITE_UNREADABLE
 from tests.simulated.cli.commands.cli_kit import EXAMPLE, ROOT, SIMULATED, Realish, Shell
 
+pytestmark = pytest.mark.usefixtures("in_process")
+
 
 def test_the_example_is_accepted_without_connecting(shell: Shell) -> None:
     """The shipped example is valid, though its secrets and keys exist nowhere and its consent has expired."""

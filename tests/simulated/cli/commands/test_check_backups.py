@@ -6,6 +6,8 @@ import pytest
 
 from tests.simulated.cli.commands.cli_kit import ROOT, Done, Shell
 
+pytestmark = pytest.mark.usefixtures("in_process")
+
 DEMO = ROOT / "inventories" / "sim-hyperconverged.yml"
 
 
