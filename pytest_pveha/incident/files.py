@@ -5,11 +5,11 @@ import codecs
 import gzip
 import io
 import lzma
-import subprocess
 import tarfile
 import zipfile
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from compression import zstd
 from contextlib import ExitStack
 from functools import lru_cache
 from itertools import islice, pairwise
@@ -23,8 +23,22 @@ from pytest_pveha.incident.patterns import MARK
 from pytest_pveha.incident.troubles import LISTED
 
 _EXPORT = "journalctl --since yesterday -o json > NODE.json"
-_PACKED: dict[bytes, Callable[[Any], Any]] = {b"\x1f\x8b": gzip.open, b"\xfd7zXZ": lzma.open, b"BZh": bz2.open}
-_DAMAGED = (OSError, EOFError, RuntimeError, lzma.LZMAError, zlib.error, zipfile.BadZipFile, tarfile.TarError)
+_PACKED: dict[bytes, Callable[[Any], Any]] = {
+    b"\x1f\x8b": gzip.open,
+    b"\xfd7zXZ": lzma.open,
+    b"BZh": bz2.open,
+    b"\x28\xb5\x2f\xfd": zstd.open,
+}
+_DAMAGED = (
+    OSError,
+    EOFError,
+    RuntimeError,
+    lzma.LZMAError,
+    zlib.error,
+    zstd.ZstdError,
+    zipfile.BadZipFile,
+    tarfile.TarError,
+)
 _FIRST_WORDS = ("[    0.000000] ", "Command line: ")
 _ENDINGS = ("gone-down", "watchdog-expired", "daemon-ended")
 _ORDER_SAMPLE = 300
@@ -103,19 +117,12 @@ def _texts(path: Path) -> Iterator[tuple[str, io.TextIOWrapper]]:
     with ExitStack() as stack:
         stream: Any = stack.enter_context(path.open("rb"))
         head = stream.peek(8)
-        zstd = None
         if head.startswith(b"LPKSHHRH"):
             raise UsageError(f"{path}: is journald's own file; export it: journalctl --file FILE -o json > NODE.json")
         if head.startswith(b"PK\x03\x04"):
             archive = stack.enter_context(zipfile.ZipFile(stream))
             yield from ((Path(name).name, _decoded(archive.open(name))) for name in archive.namelist())
             return
-        if head.startswith(b"\x28\xb5\x2f\xfd"):
-            try:
-                zstd = subprocess.Popen(["zstd", "-dcfqq", "--", path], stdout=subprocess.PIPE)
-            except FileNotFoundError:
-                raise UsageError(f"{path}: needs the program zstd; install it, or unpack the file") from None
-            stream = stack.enter_context(zstd).stdout
         stream = _unpacked(stream)
         if stream.peek(512)[257:262] == b"ustar":
             tar = stack.enter_context(tarfile.open(fileobj=stream, mode="r|"))
@@ -124,8 +131,6 @@ def _texts(path: Path) -> Iterator[tuple[str, io.TextIOWrapper]]:
                     yield Path(member.name).name, _decoded(tar.extractfile(member))
         else:
             yield path.name, _decoded(stream)
-            if zstd and zstd.wait():
-                raise EOFError("zstd can't unpack it")
 
 
 def _unpacked(stream: Any) -> Any:

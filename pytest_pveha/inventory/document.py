@@ -219,20 +219,13 @@ def _why(error: Exception) -> str:
 
 
 def _text(document: Document, raw: bytes) -> str:
-    """Decode the file as UTF-8 or UTF-16. InventoryError names the first bad byte, or a Windows-1252 letter."""
+    """Decode the file as UTF-8 or UTF-16. InventoryError names the first bad byte."""
     encoding = encoding_of(raw)
-    wide = encoding != "utf-8"
     try:
         return raw.decode(encoding).removeprefix("\ufeff")
     except UnicodeDecodeError as error:
         line = raw.count(b"\n", 0, error.start) + 1
-        what = f"byte {error.start} is not {'UTF-16' if wide else 'UTF-8'}"
-        if (
-            not wide
-            and b"\0" not in raw
-            and (char := raw[error.start : error.start + 1].decode("cp1252", "replace")).isalpha()
-        ):
-            what = f"the letter {char} is saved in Windows-1252 (ANSI)"
+        what = f"byte {error.start} is not {'UTF-8' if encoding == 'utf-8' else 'UTF-16'}"
         raise document.refuse([InventoryFinding((), f"{what}; save the file in UTF-8", line)]) from None
 
 

@@ -9,12 +9,14 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable
+from compression import zstd
 from pathlib import Path
 
 import pytest
 
 from pytest_pveha.cli import main
 from pytest_pveha.cli.commands.incident import parse_since
+from pytest_pveha.errors import UsageError
 from pytest_pveha.incident.files import read_files
 from pytest_pveha.incident.outages import Incident, examine
 from pytest_pveha.logbook.evidence.manifest import check_manifest
@@ -27,6 +29,7 @@ SAVED: dict[str, Callable[[str], bytes]] = {
     "gzip": lambda text: gzip.compress(text.encode()),
     "xz": lambda text: lzma.compress(text.encode()),
     "bzip2": lambda text: bz2.compress(text.encode()),
+    "zstd": lambda text: zstd.compress(text.encode()),
     "powershell": lambda text: text.replace("\n", "\r\n").encode("utf-16"),
     "notepad": lambda text: text.encode("utf-8-sig"),
     "mail": lambda text: ("Hi,\n> root@pve2:~# journalctl\n> " + text.replace("\n", "\n> ")).encode(),
@@ -65,7 +68,7 @@ def test_a_file_is_read_however_it_was_saved(tmp_path: Path, how: str) -> None:
     assert_fenced(saved(tmp_path, "short", SAVED[how]))
 
 
-@pytest.mark.parametrize("form", ["zip", "gztar"])
+@pytest.mark.parametrize("form", ["zip", "gztar", "zstdtar"])
 def test_an_archive_is_read_and_lines_count_once(tmp_path: Path, form: str) -> None:
     (tmp_path / "in").mkdir()
     saved(tmp_path / "in")
@@ -162,3 +165,9 @@ def test_it_agrees_with_what_a_run_measured() -> None:
         low, high = max(guest["after"] for guest in guests)
         assert low <= running <= high < low + 15
         assert {(guest["forecast_held"], guest["rto_missed"]) for guest in guests} == {(True, None)}
+
+
+def test_a_damaged_zstd_file_gets_one_message(tmp_path: Path) -> None:
+    (tmp_path / "pve1.zst").write_bytes(zstd.compress(b"")[:4] + b"\xff" * 40)
+    with pytest.raises(UsageError, match=r"pve1\.zst: cannot be read"):
+        read_files([tmp_path / "pve1.zst"], NOW)
