@@ -11,6 +11,7 @@ from pytest_pveha.acceptance.proving.gaps import ProofGap
 from pytest_pveha.acceptance.proving.unfit_backups import AGE, PREFIX
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.terms import words
+from pytest_pveha.terms.autostart import units_among
 from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
@@ -114,7 +115,9 @@ def _of_gap(site: Evidence, needed: Requirement, gap: ProofGap) -> Repair:
             return replace(repair, remedy=remedy, commands=commands)
         case gaps.NOT_ENABLED if backup := _backup(site, needed.id):
             guest = GuestId.of(needed.id)
-            units = gap.fields["missing"]
+            units = units_among(gap.fields["missing"])
+            if len(units) < len(gap.fields["missing"]):  # its remedy says what to do before the backup
+                return replace(repair, commands=(backup,))
             inside = ("qm", "guest", "exec") if guest.is_vm else ("pct", "exec")
             enable = command(*inside, guest.number, "--", "systemctl", "enable", *units, on=_home(site, needed.id))
             remedy = f"Make sure that {listed(units)} runs, enable it, and back the guest up again."

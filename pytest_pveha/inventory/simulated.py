@@ -71,7 +71,7 @@ class SimulatedService(Block):
     late: Annotated[float, Field(ge=0, le=86400)] = 0.0
     """Seconds from the end of the guest's boot until that port opens."""
     starts: Literal[
-        "yes", "fails", "by hand", "crashes", "on loopback", "on demand", "in a session", "not in the backup"
+        "yes", "fails", "by hand", "crashes", "on loopback", "on demand", "in a session", "by cron", "not in the backup"
     ] = "yes"
     """What becomes of it at a boot."""
     needs: Annotated[tuple[Machine, ...], OneOrMore] | None = None

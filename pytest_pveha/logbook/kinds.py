@@ -1136,7 +1136,9 @@ class Services(Shape):
     lost_settings: Omitted[Sequence[str]] = ()
     """The settings of the backup that a copy didn't get. Such a copy times nothing."""
     not_enabled: Omitted[Sequence[str]] = ()
-    """Those of ``stopped`` that somebody had started by hand, and that nothing starts at boot."""
+    """Those of ``stopped`` and ``closed`` that somebody had started by hand, and that nothing starts at boot."""
+    started_anyway: Omitted[Sequence[str]] = ()
+    """The ports and containers that seemed started by hand, and that a copy's boot has started, as cron may."""
 
     @property
     def missing(self) -> list[str]:

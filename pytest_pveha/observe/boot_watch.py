@@ -11,6 +11,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import AuthRefused, CantTell, NotMet
 from pytest_pveha.handles.guests import guest_system
 from pytest_pveha.handles.guests.agent import NO_AGENT, AgentAway, AgentForbids, CannotRun, Inside
+from pytest_pveha.handles.guests.guest_containers import container_names
 from pytest_pveha.handles.guests.guest_sockets import TCP, Listening, linux_sockets, windows_sockets
 from pytest_pveha.handles.guests.guest_units import State, Unit, systemd_units, windows_services
 from pytest_pveha.logbook.kinds import BootLine, Services
@@ -19,6 +20,7 @@ from pytest_pveha.observe.comparison import STEADY, Addresses, Comparison, Stead
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import GUEST_TIMEOUT, Offer
+from pytest_pveha.terms.autostart import units_among
 from pytest_pveha.terms.lists import listed, named_ports
 
 TryPorts = Callable[[Collection[int]], Collection[int]]
@@ -150,6 +152,7 @@ class BootWatch:
         if self.answer.verdict == "cant_tell" or not (last.open or self._is_compared or failed):
             return None
         left_out = [f"the data of {key}" for key in self._copy.disks_left_out] if self._copy else []
+        by_hand = self._offer.not_enabled.difference(units_among(self._offer.not_enabled))
         services = Services(
             ports=sorted(last.open),
             compared=self._is_compared,
@@ -164,7 +167,8 @@ class BootWatch:
             held=sorted(self._held),
             newer=sorted(last.newer),
             unseen=sorted([*last.unseen, *left_out]),
-            not_enabled=sorted(self._offer.not_enabled.intersection(last.stopped).difference(failed)),
+            not_enabled=sorted(self._offer.not_enabled.intersection(last.missing).difference(failed)),
+            started_anyway=sorted(by_hand & last.present) if self._copy else (),
         )
         if self.lacks_floating_address:
             unseen = [*services.unseen, *services.stopped]
@@ -257,6 +261,10 @@ class BootWatch:
 
     def _compare(self, units: dict[str, Unit] | None, listening: Listening, *, is_compared: bool) -> None:
         found = self._with_units(units)
+        if units is not None and self._offer.named_containers:
+            inside = self._observer.site.inside(self._sid, self.node)
+            running = container_names(inside, self._clock.deadline(GUEST_TIMEOUT), units)
+            found.add_containers(self._offer, running, of_copy=self._copy is not None)
         if is_compared:
             found.add_sockets(self._offer, listening, cache(self._read_addresses))
         else:

@@ -8,6 +8,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.guests.guest_sockets import TCP, Listening, Socket
 from pytest_pveha.handles.guests.guest_units import State, Unit
 from pytest_pveha.observe.offers import Offer, running_containers
+from pytest_pveha.terms.autostart import port_name
 from pytest_pveha.terms.grouping import grouped
 
 STEADY: Final = 20.0
@@ -44,6 +45,14 @@ class Comparison:
     def back(self) -> set[int | str]:
         return {*self.open, *self.running, *self.optional}
 
+    @property
+    def missing(self) -> set[str]:
+        return {*self.stopped, *(port_name(TCP, port) for port in self.closed)}
+
+    @property
+    def present(self) -> set[str]:
+        return {*self.running, *(port_name(TCP, port) for port in self.open)}
+
     def add_ports(self, expected: Collection[int], accepting: Collection[int]) -> None:
         """Compare ports of which we know only the numbers."""
         self.open.update(set(expected).intersection(accepting))
@@ -65,6 +74,15 @@ class Comparison:
             has_all = running_containers(units.values()) >= offer.containers
             (self.optional if has_all else self.unseen).add("all its containers")
 
+    def add_containers(self, offer: Offer, running: Collection[str], *, of_copy: bool) -> None:
+        for name in offer.named_containers:
+            if name in running:
+                self.running.add(name)
+            elif of_copy and name not in offer.not_enabled:  # it may be newer than the backup
+                self.unseen.add(name)
+            else:
+                self.stopped.add(name)
+
     def add_sockets(self, offer: Offer, now: Listening, addresses: Callable[[], Addresses]) -> None:
         """Compare the sockets, after the units. ``addresses`` is called only if a socket has lost its address."""
         expected = [socket for socket in offer.sockets if socket.owner not in self.newer]
@@ -72,7 +90,7 @@ class Comparison:
         for (protocol, port), before in by_port.items():
             after = [socket for socket in now.sockets if (socket.protocol, socket.port) == (protocol, port)]
             lost = {socket.address for socket in before if not _is_covered(socket, after, addresses)}
-            name = f"port {port}" if protocol == TCP else f"UDP port {port}"
+            name = port_name(protocol, port)
             if lost and _has_named_address(before) and lost.issubset(addresses().withheld):
                 self.unseen.add(name)
             elif protocol != TCP:

@@ -9,14 +9,26 @@ from typing import Any, Final
 from pytest_pveha.errors import AuthRefused, SiteError
 from pytest_pveha.handles.guests.agent import AgentAway, CannotRun, Inside
 from pytest_pveha.handles.guests.guest import Guest
-from pytest_pveha.handles.guests.guest_sockets import SESSION, TCP, Listening, Socket, linux_sockets, windows_sockets
+from pytest_pveha.handles.guests.guest_containers import DOCKER_UNITS, StartedBy, container_starts
+from pytest_pveha.handles.guests.guest_sockets import (
+    FORWARD,
+    SESSION,
+    TCP,
+    Listening,
+    Socket,
+    linux_sockets,
+    socket_owners,
+    windows_sockets,
+    with_tables,
+)
 from pytest_pveha.handles.guests.guest_system import ProgramFailed
-from pytest_pveha.handles.guests.guest_units import Starts, State, Unit, systemd_units, windows_services
+from pytest_pveha.handles.guests.guest_units import Starts, State, Unit, systemd_units, units_at_once, windows_services
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.shape import Shape, model
 from pytest_pveha.observe.freezes import despite_freeze
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import once_per_pass
+from pytest_pveha.terms.autostart import port_name
 
 GUEST_TIMEOUT: Final = 30.0
 """Seconds allowed for one of our own programs in a guest."""
@@ -25,7 +37,9 @@ _OF_DISPLAYS: Final = range(6010, 6064)
 """The ports that sshd opens for its users' X11 displays (sshd_config(5), X11DisplayOffset)."""
 _OF_UDP_CLIENTS: Final = frozenset({68, 546, *range(600, 1024)})
 """The UDP ports of DHCP clients, and those from which RPC programs take any (bindresvport(3))."""
-_DOCKER: Final = frozenset({"docker.service", "snap.docker.dockerd.service"})
+_OF_DISCOVERY: Final = frozenset({1900, 3702, 5353, 5355})
+"""The UDP ports of SSDP, WS-Discovery, mDNS and LLMNR, which browsers and desktops open."""
+_DOCKER: Final = frozenset(DOCKER_UNITS)
 _CONTAINER = re.compile(r"(?:docker|libpod|cri-containerd|crio)-[0-9a-f]{64}\.scope")
 _PROMPT_SOCKETS: Final = frozenset({"ssh.socket", "sshd.socket", "rpcbind.socket"})
 """Stock systems have these, and their services respond as soon as they are started."""
@@ -47,6 +61,7 @@ class _StoredOffer(Shape):
     held_by_docker: Sequence[int] = ()
     held_by_systemd: Sequence[int] = ()
     containers: int = 0
+    named_containers: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +83,7 @@ class Offer:
     units: frozenset[str] = frozenset()
     """The systemd units or Windows services that must run again."""
     not_enabled: frozenset[str] = frozenset()
-    """Those of them that nothing starts at boot."""
+    """Those of them that nothing starts at boot, and such containers and logins' ports (``terms/autostart.py``)."""
     unsure_units: frozenset[str] = frozenset()
     """Further units that ran, and that a healthy guest may lack after a boot."""
     held_by_docker: frozenset[int] = frozenset()
@@ -77,6 +92,8 @@ class Offer:
     """The TCP ports on which systemd accepts connections for a service."""
     containers: int = 0
     """How many of Docker's or the like run in it. They may get new names at each start."""
+    named_containers: frozenset[str] = frozenset()
+    """Those that must run again under their names, because no unit or orchestrator runs them."""
 
     @property
     def is_from_inside(self) -> bool:
@@ -85,7 +102,7 @@ class Offer:
 
     @property
     def would_stay_down(self) -> frozenset[str]:
-        """The running units that no boot would start. A cluster manager in the guest may start any of them."""
+        """The services that no boot would start. A cluster manager in the guest may start any of them."""
         return self.not_enabled if self.units.isdisjoint(_CLUSTER_MANAGERS) else frozenset()
 
     def to_json(self) -> dict[str, Any]:
@@ -107,12 +124,14 @@ class Offer:
         if not later.is_from_inside:
             return self
         places = {(socket.protocol, socket.address, socket.port) for socket in self.sockets}
+        ports = {port_name(protocol, port) for protocol, _, port in places}
         both = replace(
             later,
             ports=self.ports & later.ports,
             sockets=frozenset(one for one in later.sockets if (one.protocol, one.address, one.port) in places),
             units=self.units & later.units,
-            not_enabled=self.units & later.not_enabled,
+            not_enabled=later.not_enabled & {*self.units, *self.named_containers, *ports},
+            named_containers=self.named_containers & later.named_containers,
             unsure_units=self.unsure_units & later.unsure_units,
             containers=min(self.containers, later.containers),
         )
@@ -137,15 +156,22 @@ def read_offer(observer: Observer, sid: str, node: str) -> Offer:
 
 
 def read_not_enabled(site: Site, sid: str, node: str) -> frozenset[str]:
-    """Return the running units of a guest that nothing starts at boot; none if it can't tell us now."""
+    """Return the running services of a guest that nothing starts at boot; none if it can't tell us now."""
     return once_per_pass((site.nodes, read_not_enabled, sid, node), lambda: _not_enabled(site, sid, node))
 
 
 def _not_enabled(site: Site, sid: str, node: str) -> frozenset[str]:
     inside = site.inside(sid, node)
     with suppress(SiteError):  # the run asks again before the stop
-        units = {} if inside.is_windows() else systemd_units(inside, site.clock.deadline(GUEST_TIMEOUT))
-        return offer_of(Listening(frozenset(), range(0)), units, frozenset()).would_stay_down
+        if inside.is_windows():
+            return _told_by(site, inside, frozenset()).would_stay_down
+        deadline = site.clock.deadline
+        units = units_at_once(inside, deadline(GUEST_TIMEOUT))
+        owners = socket_owners(inside, deadline(GUEST_TIMEOUT))
+        listening = Listening(frozenset(), range(0))
+        if SESSION in owners.values():
+            listening = with_tables(inside, deadline(GUEST_TIMEOUT), owners)
+        return _with_containers(offer_of(listening, units, frozenset()), site, inside, units).would_stay_down
     return frozenset()
 
 
@@ -164,6 +190,8 @@ def _told_by(site: Site, inside: Inside, probed: frozenset[int]) -> Offer:
         # Windows itself opens and closes many UDP ports
         automatic = {name for name, unit in units.items() if unit.is_enabled}
         kept = frozenset(one for one in listening.sockets if one.protocol == TCP or one.owner in automatic)
+        # and a desktop's programs talk to each other on fixed ports
+        kept = frozenset(one for one in kept if one.owner != SESSION or one.is_reachable or one.port in probed)
         return offer_of(Listening(kept, listening.dynamic), units, probed)
 
     listening = linux_sockets(inside, deadline(GUEST_TIMEOUT), with_owners=True)
@@ -172,7 +200,19 @@ def _told_by(site: Site, inside: Inside, probed: frozenset[int]) -> Offer:
     except CannotRun, ProgramFailed:  # it has another init system
         return offer_of(listening, {}, probed)
     idle_units = frozenset(name for name, unit in units.items() if unit.state in (State.IDLE, State.FAILED))
-    return replace(offer_of(listening, units, probed), idle_units=idle_units)
+    return replace(_with_containers(offer_of(listening, units, probed), site, inside, units), idle_units=idle_units)
+
+
+def _with_containers(offer: Offer, site: Site, inside: Inside, units: Mapping[str, Unit]) -> Offer:
+    starts = container_starts(inside, site.clock.deadline(GUEST_TIMEOUT), units)
+    named = frozenset(name for name, by in starts.items() if by is not StartedBy.ANOTHER_PROGRAM)
+    by_hand = {name for name, by in starts.items() if by is StartedBy.NOTHING}
+    daemons = set()
+    if StartedBy.POLICY in starts.values():  # Docker's socket starts it only for a client
+        running = [units[name] for name in _DOCKER & units.keys() if units[name].state is State.RUNNING]
+        daemons = {unit.name for unit in running if not unit.is_enabled}
+    not_enabled = offer.not_enabled | by_hand | daemons
+    return replace(offer, named_containers=named, units=offer.units | daemons, not_enabled=not_enabled)
 
 
 def offer_of(listening: Listening, units: Mapping[str, Unit], probed: frozenset[int]) -> Offer:
@@ -184,20 +224,26 @@ def offer_of(listening: Listening, units: Mapping[str, Unit], probed: frozenset[
 
     ports = set()
     sockets = set()
-    jobs = {name for name in named(Starts.FOR_A_WHILE) if not name.endswith(".socket")}
+    of_logins = set()
+    # of the users' managers, only those that start at boot own sockets
+    jobs = {name for name in named(Starts.FOR_A_WHILE) if not (name.endswith(".socket") or name.startswith("user@"))}
     for socket in _with_socket_units(listening.sockets, active):
-        # a user's own services outlast the login only if that user lingers
-        is_of_a_user = socket.owner == SESSION or socket.owner.startswith("user@") or socket.port in _OF_DISPLAYS
-        is_of_a_job = socket.owner in jobs and not is_of_a_user
-        is_fixed = not (socket.port in listening.dynamic or is_of_a_user or is_of_a_job)
-        if socket.protocol != TCP:
-            if is_fixed and socket.is_reachable and socket.port not in _OF_UDP_CLIENTS:
+        is_forward = socket.owner == FORWARD or socket.port in _OF_DISPLAYS
+        is_of_a_job = socket.owner in jobs and not is_forward
+        is_fixed = not (socket.port in listening.dynamic or is_forward or is_of_a_job)
+        if socket.protocol == TCP:
+            is_service = is_fixed or socket.port in probed
+        else:
+            is_service = is_fixed and _serves_by_udp(socket)
+        if not is_service:
+            if socket.protocol == TCP and socket.is_reachable and not is_of_a_job:
                 sockets.add(socket)
-        elif is_fixed or socket.port in probed:
+            continue
+        sockets.add(socket)
+        if socket.protocol == TCP:
             ports.add(socket.port)
-            sockets.add(socket)
-        elif socket.is_reachable and not is_of_a_job:
-            sockets.add(socket)
+        if socket.owner == SESSION and units:  # other init systems leave a restarted service in the login's cgroup
+            of_logins.add(port_name(socket.protocol, socket.port))
 
     held_by_systemd = set[int]().union(*(unit.ports for unit in active if unit.name not in _PROMPT_SOCKETS))
     return Offer(
@@ -205,12 +251,18 @@ def offer_of(listening: Listening, units: Mapping[str, Unit], probed: frozenset[
         probed=probed,
         sockets=frozenset(sockets),
         units=named(Starts.AT_BOOT, Starts.BY_HAND),
-        not_enabled=named(Starts.BY_HAND),
+        not_enabled=named(Starts.BY_HAND) | of_logins,
         unsure_units=named(Starts.UNSURE),
         held_by_docker=_held_by_docker(sockets, active, probed),
         held_by_systemd=frozenset(held_by_systemd),
         containers=running_containers(active),
     )
+
+
+def _serves_by_udp(socket: Socket) -> bool:
+    if socket.owner == SESSION and socket.port in _OF_DISCOVERY:
+        return False
+    return socket.is_reachable and socket.port not in _OF_UDP_CLIENTS
 
 
 def _with_socket_units(sockets: Iterable[Socket], active: Iterable[Unit]) -> Iterator[Socket]:

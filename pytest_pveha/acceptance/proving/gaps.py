@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.terms import words
+from pytest_pveha.terms.autostart import how_to_start_at_boot
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.durations import length, limit
 from pytest_pveha.terms.finding import Finding
@@ -73,6 +74,7 @@ _FORMATS: Final[Mapping[str, Callable[[Any], str]]] = {
     "or": " or ".join,
     "listed": listed,
     "words": " ".join,
+    "autostart": lambda names: as_sentence(how_to_start_at_boot(names)).removesuffix("."),
     "length": length,
     "limit": limit,
     "sentence": words.sentence,
@@ -261,7 +263,7 @@ NOT_ENABLED: Final = GapCode(
     "not-enabled",
     _UNPROVABLE,
     "It comes up without {missing:listed}, because nobody has enabled that.",
-    "Run `systemctl enable {missing:words}` in it, make sure that it runs, and back it up again.",
+    "{missing:autostart}, make sure that it runs, and back it up again.",
 )
 LACKS_MEMORY: Final = GapCode("lacks-memory", _UNPROVABLE)
 CLUSTER_UNREADY: Final = GapCode("cluster-unready", _MISSING, "Its proof counts again once the cluster is ready.")

@@ -85,7 +85,7 @@ class Guest:
             or self._boot_does_not_count(answer)
             or self._failover_does_not_count(answer.forecast)
             or self._does_not_work_elsewhere(answer)
-            or self._would_lose_a_service()
+            or self._would_lose_a_service(answer.forecast)
             or self._start_was_never_seen(answer.forecast)
         )
 
@@ -239,10 +239,12 @@ class Guest:
         lack = self.site.lack_of_memory(self.sid)
         return gaps.LACKS_MEMORY.because_of(lack) if lack else None
 
-    def _would_lose_a_service(self) -> ProofGap | None:
-        """Return the gap of a service that isn't enabled today, whatever an earlier boot or an older backup showed."""
-        units = self.present.not_enabled
-        return gaps.NOT_ENABLED(missing=list(units)) if units else None
+    def _would_lose_a_service(self, forecast: GuestRecovery) -> ProofGap | None:
+        """Return the gap of a service that isn't enabled today, unless it wasn't then either, and its copy had it."""
+        services = forecast.boot.services if forecast.boot else None
+        shown = services.started_anyway if services else ()
+        missing = [name for name in self.present.not_enabled if name not in shown]
+        return gaps.NOT_ENABLED(missing=missing) if missing else None
 
     def _start_was_never_seen(self, forecast: GuestRecovery) -> ProofGap | None:
         """Return the gap of a guest whose hook script or devices may delay its start by any time."""

@@ -8,6 +8,7 @@ import re
 import struct
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import cache, partial
 from ipaddress import IPv6Address, ip_address
 from typing import Final, NamedTuple
 
@@ -19,6 +20,8 @@ TCP: Final = "tcp"
 UDP: Final = "udp"
 SESSION: Final = "a session"
 """The owner of what somebody has started after a login."""
+FORWARD: Final = "a forward"
+"""The owner of what an SSH server opens for a login's client: a forwarded port or an X11 display."""
 LINUX_RANGE: Final = range(32768, 61000)
 WINDOWS_RANGE: Final = range(49152, 65536)
 
@@ -28,7 +31,7 @@ class Socket(NamedTuple):
     address: str
     port: int
     owner: str = ""
-    """Its service, or ``SESSION``; empty if that is unknown."""
+    """Its service, ``SESSION`` or ``FORWARD``; empty if that is unknown."""
 
     @property
     def is_reachable(self) -> bool:
@@ -58,8 +61,11 @@ _WANTED_LINES: Final = "local_address|:0000 0[A7] |^[0-9]+.[0-9]+$"
 """The headings, the sockets without a peer, and the range. State 0A is TCP's LISTEN, and 07 is UDP's."""
 _ROW = re.compile(r" *\d+: ((?:[0-9A-F]{8}){1,4}):([0-9A-F]{4}) 0+:0000 (0A|07) (?:(?:\S+ +){5}(\d+))?")
 _RANGE = re.compile(r"^(\d+)\s(\d+)$", re.MULTILINE)
-_OWNED = re.compile(r" ino:(\d+) .*? cgroup:(\S+)")
-_OF_A_SESSION = re.compile(r"/session-[^/]+\.scope|/\.lxc\b")
+_OWNED = re.compile(r':(\d+) +\S+:\* *(?:users:\(\("([^"\n]*)")?.*?ino:(\d+) .*? cgroup:(\S+)')
+_SSH_SERVERS: Final = frozenset({"sshd", "sshd-session", "dropbear"})
+_OF_A_SESSION = re.compile(r"/session-[^/]+\.scope|/\.lxc\b|/(?:tmux|vte)-spawn-[^/]+\.scope")
+_OF_A_USER = re.compile(r"/user@(\d+)\.service/")
+_STARTED_BY_HAND = re.compile(r"/(?:run|app|podman)-[^/]+\.scope|/run-[^/]+\.service")
 _SERVICE = re.compile(r"[^/]+\.service")
 _WINDOWS_ROW = re.compile(
     r"^ *(TCP|UDP) +\[?([0-9a-f.:]+)(?:%\d+)?\]?:(\d+) +(?:0\.0\.0\.0:0|\[::\]:0|\*:\*)(?:.* (\d+))?\s", re.MULTILINE
@@ -69,10 +75,14 @@ _WINDOWS_FIGURE = re.compile(r": *(\d+)\s*$", re.MULTILINE)
 
 def linux_sockets(inside: Inside, deadline: Deadline, *, with_owners: bool) -> Listening:
     """Return what a Linux guest listens on. Only ``ss`` tells the owners, and only since Linux 5.8."""
+    return with_tables(inside, deadline, socket_owners(inside, deadline) if with_owners else {})
+
+
+def with_tables(inside: Inside, deadline: Deadline, owners: Mapping[str, str]) -> Listening:
+    """Return what a Linux guest listens on, with those of ``socket_owners``."""
     tables = run_program(inside, deadline, "grep", "-hE", _WANTED_LINES, *_FILES, _RANGE_FILE).out
     if "local_address" not in tables:  # the exit code doesn't tell, because IPv6 may be off
         raise CannotRun(f"{inside.sid} has no /proc/net/tcp")
-    owners = _owners(inside, deadline) if with_owners else {}
     sockets = set()
     for row in filter(None, map(_ROW.match, tables.splitlines())):
         address, port, state, inode = row.groups()
@@ -88,16 +98,35 @@ def _address(digits: str) -> str:
     return str(address.ipv4_mapped or address) if isinstance(address, IPv6Address) else str(address)
 
 
-def _owners(inside: Inside, deadline: Deadline) -> dict[str, str]:
+def socket_owners(inside: Inside, deadline: Deadline) -> dict[str, str]:
     """Return each listening socket's owner by its inode; nothing if the guest can't tell."""
     owners = {}
+    lingers = cache(partial(_lingers, inside, deadline))
     with suppress(CannotRun, ProgramFailed):
-        for inode, group in _OWNED.findall(output_of(inside, deadline, "ss", "-tulne")):
-            if _OF_A_SESSION.search(group):
+        listing = output_of(inside, deadline, "ss", "-tulne", "-p")
+        for port, program, inode, group in _OWNED.findall(listing):
+            user = _OF_A_USER.search(group)
+            if _OF_A_SESSION.search(group) or (user and not lingers(user[1])):
+                owners[inode] = FORWARD if _is_forward(program, port, listing) else SESSION
+            elif user and _STARTED_BY_HAND.search(group):
                 owners[inode] = SESSION
             elif service := _SERVICE.search(group):
                 owners[inode] = service[0]
     return owners
+
+
+def _is_forward(program: str, port: str, listing: str) -> bool:
+    """A confined agent may not see the program. sshd opens each forward on both loopback addresses."""
+    if program:
+        return program in _SSH_SERVERS
+    return f" 127.0.0.1:{port} " in listing and f" [::1]:{port} " in listing
+
+
+def _lingers(inside: Inside, deadline: Deadline, uid: str) -> bool:
+    """Return whether a boot starts that user's own services. Otherwise only a login does (loginctl(1))."""
+    with suppress(CannotRun):
+        return "Linger=yes" in run_program(inside, deadline, "loginctl", "show-user", uid, "-p", "Linger").out
+    return False
 
 
 def windows_sockets(inside: Inside, deadline: Deadline, owners: Mapping[str, str]) -> Listening:

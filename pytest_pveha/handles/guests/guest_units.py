@@ -95,14 +95,33 @@ def systemd_units(inside: Inside, deadline: Deadline, also: Collection[str] = ()
     active = {name for name, state in states.items() if state in (State.RUNNING, State.DONE)}
     if names := sorted(name for name in active.union(also) if name.endswith(_COMPARED)):
         shown = output_of(inside, deadline, "systemctl", "show", "-p", ",".join(_PROPERTIES), "--", *names)
-        blocks = {_properties(block).get("Id", ""): block for block in shown.split("\n\n")}
-        of_jobs = {name for name, block in blocks.items() if name in active and not _AFTER_A_BOOT.search(block)}
-        for name in blocks.keys() & states.keys():
-            units[name] = _described(name, states[name], blocks[name], of_jobs)
+        blocks = {properties_of(block).get("Id", ""): block for block in shown.split("\n\n")}
+        units |= _all_described(states, blocks)
     return units
 
 
-def _properties(block: str) -> dict[str, str]:
+def units_at_once(inside: Inside, deadline: Deadline) -> dict[str, Unit]:
+    """Return the loaded services, their triggers and Podman's scopes, with one command instead of two."""
+    patterns = [*(f"*{suffix}" for suffix in _COMPARED), "libpod-*.scope"]
+    wanted = ",".join((*_PROPERTIES, "ActiveState", "SubState"))
+    shown = output_of(inside, deadline, "systemctl", "show", "--all", "-p", wanted, "--", *patterns)
+    states = {}
+    blocks = {}
+    for block in shown.split("\n\n"):
+        values = properties_of(block)
+        if name := values.get("Id"):
+            states[name] = _state(name, values.get("ActiveState", ""), values.get("SubState", ""))
+            blocks[name] = block
+    return _all_described(states, blocks)
+
+
+def _all_described(states: Mapping[str, State], blocks: Mapping[str, str]) -> dict[str, Unit]:
+    active = {name for name, state in states.items() if state in (State.RUNNING, State.DONE)}
+    of_jobs = {name for name, block in blocks.items() if name in active and not _AFTER_A_BOOT.search(block)}
+    return {name: _described(name, states[name], blocks[name], of_jobs) for name in blocks.keys() & states.keys()}
+
+
+def properties_of(block: str) -> dict[str, str]:
     return dict(line.partition("=")[::2] for line in block.splitlines())
 
 
@@ -114,7 +133,7 @@ def _state(name: str, active: str, sub: str) -> State:
 
 def _described(name: str, state: State, block: str, of_jobs: Collection[str]) -> Unit:
     """Return the unit that ``systemctl show`` describes. ``of_jobs`` are the active units other than boot timers."""
-    values = _properties(block)
+    values = properties_of(block)
     count = values.get("NRestarts", "")
     restarts = int(count) if count.isdecimal() else 0
     is_enabled = any(map(values.get, _WANTED_BY))
@@ -166,7 +185,7 @@ def windows_services(inside: Inside, deadline: Deadline) -> WindowsServices:
                 units[name] = Unit(name, State.RUNNING if is_running else State.IDLE, starts, is_enabled, pid)
                 if is_running and (pid not in owners or starts is not Starts.FOR_A_WHILE):  # some share a process
                     owners[pid] = name
-    return WindowsServices(units, owners | dict.fromkeys(in_sessions, SESSION))
+    return WindowsServices(units, dict.fromkeys(in_sessions, SESSION) | owners)
 
 
 def _windows_starts(name: str, mode: str, *, has_trigger: bool, is_of_windows: bool) -> Starts:

@@ -4,7 +4,6 @@ What Proxmox refuses is from qemu-server 8.4.10 and 9.2.6 (QemuMigrate.pm: prepa
 pve-container 6.1.10 (LXC/Migrate.pm). The rules are listed in contributing/planning.md.
 """
 
-import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Protocol
 
@@ -14,6 +13,7 @@ from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
 from pytest_pveha.handles.guests.guest_volumes import ConfiguredVolume
 from pytest_pveha.observe.failover.model import FailoverState
 from pytest_pveha.observe.failover.obstacles import EJECT, MoveObstacle, left_behind, obstacles
+from pytest_pveha.terms.autostart import how_to_start_at_boot
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.identity import one_way
 
@@ -146,10 +146,9 @@ def against_boot(facts: MobilityFacts, sid: str) -> Iterator[MoveObstacle]:
 
 
 def would_stay_down(units: Collection[str]) -> MoveObstacle:
-    """Return the obstacle of a guest in which these units run without being enabled."""
+    """Return the obstacle of a guest in which these services run, which nothing starts at boot."""
     names = sorted(units)
-    command = shlex.join(["systemctl", "enable", *names])
-    return MoveObstacle(f"its next boot wouldn't start {', '.join(names)}", f"run `{command}` in it")
+    return MoveObstacle(f"its next boot wouldn't start {', '.join(names)}", how_to_start_at_boot(names))
 
 
 def neighbours(facts: MobilityFacts, sid: str) -> frozenset[str]:

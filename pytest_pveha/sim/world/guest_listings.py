@@ -4,11 +4,13 @@ Formats: systemd 257 and iproute2 6.15 in a Debian 13 container (tests/unit/hand
 follow Microsoft's manuals.
 """
 
+import fnmatch
+import json
 from collections.abc import Sequence
 from ipaddress import IPv4Address
 from typing import Final
 
-from pytest_pveha.sim.world.guest_services import SESSION, Unit, first_dynamic_port, sockets, units
+from pytest_pveha.sim.world.guest_services import SESSION, Unit, containers, first_dynamic_port, sockets, units
 from pytest_pveha.sim.world.model import Guest
 lazy from pytest_pveha.sim.world.core import Core
 
@@ -30,12 +32,18 @@ def list_units(world: Core, guest: Guest) -> str:
 
 def show_units(world: Core, guest: Guest, names: Sequence[str]) -> str:
     by_name = {unit.name: unit for unit in units(world, guest)}
-    return "\n".join(_shown(by_name[name]) if name in by_name else f"Id={name}\nUnitFileState=\n" for name in names)
+    blocks = []
+    for name in names:
+        matching = [_shown(by_name[match]) for match in fnmatch.filter(by_name, name)]
+        blocks += matching if matching or "*" in name else [f"Id={name}\nUnitFileState=\n"]
+    return "\n".join(blocks)
 
 
 def _shown(unit: Unit) -> str:
     lines = [f"Id={unit.name}", _PROPERTIES.get(unit.starts, _ENABLED), "Slice=system.slice"]
     lines += [f"NRestarts={unit.restarts}", f"ExecMainStartTimestampMonotonic={1 + unit.restarts}"]
+    active, sub = unit.state.split()
+    lines += [f"ActiveState={active}", f"SubState={sub}"]
     if unit.listens:
         lines.append(f"Listen=[::]:{unit.listens} (Stream)")
     return "\n".join(lines) + "\n"
@@ -60,6 +68,12 @@ def ss(world: Core, guest: Guest) -> str:
         details = f"ino:{_FIRST_INODE + number} sk:1" + (f" cgroup:/{group}/{socket.owner}" if socket.owner else "")
         rows.append(f"{socket.protocol} {state} 0 128 {socket.address}:{socket.port} 0.0.0.0:* {details} <->\n")
     return "".join(rows)
+
+
+def inspect_containers(world: Core, guest: Guest) -> str:
+    """Return what our template prints: each container's name, program, arguments, image, policy and labels."""
+    rows = [[f"/{name}", "/app", [], "app:1", policy, {}] for name, policy in containers(world, guest).items()]
+    return "".join(f"{json.dumps(row)}\n" for row in rows)
 
 
 def netstat(world: Core, guest: Guest) -> str:

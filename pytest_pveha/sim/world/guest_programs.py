@@ -10,7 +10,8 @@ lazy from pytest_pveha.sim.world.core import Core
 
 CLIENTS: Final = frozenset({"curl", "pg_isready", "sqlcmd"})
 """Programs that succeed, whatever their arguments, while the guest's application works."""
-LINUX: Final = CLIENTS | {"/bin/sh", "env", "true", "cat", "dd", "sha256sum", "systemctl", "grep", "ss", "perl"}
+_SERVICE_TOOLS: Final = frozenset({"systemctl", "ss", "docker"})
+LINUX: Final = CLIENTS | _SERVICE_TOOLS | {"/bin/sh", "env", "true", "cat", "dd", "sha256sum", "grep", "perl"}
 WINDOWS: Final = CLIENTS | {"certutil", "netstat", "netsh", "powershell"}
 
 
@@ -56,6 +57,10 @@ def run(world: Core, guest: Guest, words: Sequence[str]) -> tuple[int, str, str]
             return 0, guest_listings.proc_net(world, guest), ""
         case ["ss", *_]:
             return 0, guest_listings.ss(world, guest), ""
+        case ["docker", "ps", *_]:
+            return 0, "".join(f"{name}\n" for name in guest_services.containers(world, guest)), ""
+        case ["docker", "container", "inspect", *_]:
+            return 0, guest_listings.inspect_containers(world, guest), ""
         case ["netstat", "-ano"]:
             return 0, guest_listings.netstat(world, guest), ""
         case ["netsh", *_]:

@@ -21,7 +21,8 @@ LOOPBACK: Final = "127.0.0.1"
 SESSION: Final = "session-3.scope"
 
 _NOT_AT_BOOT: Final = ("by hand", "on demand", "in a session")
-_NOT_PROMISED: Final = ("on demand", "in a session")
+_IN_A_SESSION: Final = ("in a session", "by cron")
+"""Some systems give each job of cron a session."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +98,7 @@ def replying(world: Core, guest: Guest) -> tuple[int, ...]:
 
 def serves_all(world: Core, guest: Guest) -> bool:
     """Return whether each service that the guest's users rely on works for them, whatever the guest lists."""
-    promised = [service for service in guest.spec.services if service.starts not in _NOT_PROMISED]
+    promised = [service for service in guest.spec.services if service.starts != "on demand"]
     return has_booted(world, guest) and all(_serves(world, guest, service) for service in promised)
 
 
@@ -110,6 +111,16 @@ def units(world: Core, guest: Guest) -> list[Unit]:
     for name in world.points.ask("failed_units", usual, guest):
         by_name[name] = replace(by_name.get(name, Unit(name)), state="failed failed")
     return list(by_name.values())
+
+
+def containers(world: Core, guest: Guest) -> dict[str, str]:
+    """Return the restart policy of each running Docker container, by its name."""
+    policies = {}
+    for service in guest.spec.services if has_booted(world, guest) else ():
+        if service.held_by == "docker" and was_started(_process(guest), service):
+            has_policy = service.starts not in ("by hand", *_IN_A_SESSION)
+            policies[_name_of(world, guest, service).removesuffix(".service")] = "always" if has_policy else "no"
+    return policies
 
 
 def enable(world: Core, guest: Guest, names: Sequence[str]) -> list[str]:
@@ -142,11 +153,11 @@ def _name_of(world: Core, guest: Guest, service: GuestServiceSpec) -> str:
 def _units_of(world: Core, guest: Guest, service: GuestServiceSpec) -> Iterator[Unit]:
     process = _process(guest)
     unit = Unit(_name_of(world, guest, service), starts=service.starts)
-    if service.starts == "in a session":
-        yield from [Unit(SESSION)] if process.is_from_before else ()
-    elif service.held_by == "docker":
+    if service.held_by == "docker":
         yield Unit("docker.service", starts="yes")
         yield from [Unit(f"docker-{service.port:064x}.scope")] if was_started(process, service) else ()
+    elif service.starts in _IN_A_SESSION:
+        yield from [Unit(SESSION)] if was_started(process, service) else ()
     elif service.held_by == "systemd":
         yield Unit(unit.name.replace(".service", ".socket"), "active listening", listens=service.port)
     elif not was_started(process, service):
@@ -167,7 +178,8 @@ def _socket_of(world: Core, guest: Guest, service: GuestServiceSpec) -> Socket |
     if not service.port or not (is_held or _is_ready(world, guest, service)):
         return None
     owner = {"docker": "docker.service", "systemd": "init.scope"}.get(service.held_by, _name_of(world, guest, service))
-    socket = Socket(service.port, SESSION if service.starts == "in a session" else owner, service.protocol)
+    is_in_a_session = service.starts in _IN_A_SESSION and not service.held_by
+    socket = Socket(service.port, SESSION if is_in_a_session else owner, service.protocol)
     if service.random_port and not process.is_from_before:
         socket = replace(socket, port=service.port + 1 + process.booted_at // SECOND % 997)
     if service.starts == "on loopback" and not process.is_from_before:

@@ -135,6 +135,18 @@ def test_a_service_that_is_newer_than_the_backup_is_untimed_and_not_lost():
     assert (codes, services.missing, services.newer, services.is_complete) == ([], [], ["service-8080.service"], False)
 
 
+@pytest.mark.parametrize(
+    ("service", "name"),
+    [({"port": 8080}, "port 8080"), ({"port": 0, "held_by": "docker"}, "Docker container worker")],
+)
+@pytest.mark.parametrize("starts", ["in a session", "by cron"])
+def test_only_a_copy_shows_whether_a_boot_starts_what_seems_started_by_hand(service, name, starts):
+    home = Home(sid="ct:101", agent=True, services=[service | {"starts": starts}])
+    _, services, _ = boot_of(home, home.restore(), patience=100)
+    expected = ([], [name]) if starts == "by cron" else ([name], [])
+    assert (list(services.not_enabled), list(services.started_anyway)) == expected
+
+
 def test_a_container_without_its_lxc_lines_times_nothing_and_may_end_without_failing():
     home = Home(sid="ct:101", agent=True, settings={"lxc.init.cwd": "/srv/app"})
     copy = replace(home.restore(), since=0)

@@ -218,6 +218,23 @@ def test_a_unit_that_is_not_enabled_is_named(lab: Lab, copied: Copied) -> None:
     ]
 
 
+def test_an_application_that_was_started_by_hand_has_its_own_remedy(lab: Lab, copied: Copied) -> None:
+    copied(replace(lacking(), not_enabled=["Docker container worker", "port 8080"]))
+    assert web(lab).remedy.startswith("Run `docker update --restart unless-stopped worker` in it and let an enabled")
+    assert [repair.commands for repair in repairs(lab.status(guests=today()))] == [
+        ("vzdump 102 --storage pbs  # on pve1",)
+    ]
+
+
+@pytest.mark.parametrize("shown", [[], ["port 80"]])
+def test_a_logins_port_needs_a_copy_that_has_started_it(lab: Lab, copied: Copied, shown: list[str]) -> None:
+    copied(replace(copy(), services=Services([80], compared=True, started_anyway=shown)))
+    guests = today()
+    guests[WEB] = replace(guests[WEB], not_enabled=("port 80",))
+    guest = web(lab, guests=guests)
+    assert (guest.has_gap(gaps.NOT_ENABLED), guest.state is State.PROVEN) == (not shown, bool(shown)), guest.why
+
+
 def test_a_repaired_guest_is_tried_by_the_job_which_boots_its_whole_group(lab: Lab, copied: Copied) -> None:
     lab.blocks["consent"] = CONSENT | {"purpose": "acceptance"}
     copied(replace(lacking(), not_enabled=["snmpd.service"]))

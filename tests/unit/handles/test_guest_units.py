@@ -51,6 +51,7 @@ def test_the_port_of_a_timers_service_is_awaited_if_a_boot_starts_it(state: str,
     [
         ("MSSQL$SQL_2019|Running|Auto|40|False|False", True, True),
         ("VendorSync_3fa21|Running|Auto|40|False|False\r\nsession|40", False, False),
+        ("Ledger|Stopped|Manual|0|False|False\r\nsession|40", True, False),
         ("CDPUserSvc_3fa21|Running|Auto|40|False|True", False, False),
         ("Ledger|Running|Auto|40|True|False", True, False),
         ("Ledger|Running|Manual|40|True|False", False, False),

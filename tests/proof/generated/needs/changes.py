@@ -55,7 +55,8 @@ def make_it_retry(world: World, sid: str) -> None:
 
 def enable_services(world: World, sid: str) -> None:
     guest = world.guest_of(sid)
-    services = [replace(one, starts="yes") if one.starts == "by hand" else one for one in guest.spec.services]
+    by_hand = ("by hand", "in a session")
+    services = [replace(one, starts="yes") if one.starts in by_hand else one for one in guest.spec.services]
     guest.spec = replace(guest.spec, services=tuple(services))
     _back_up(world, guest)
 

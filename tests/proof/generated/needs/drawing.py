@@ -24,6 +24,11 @@ _NEWER_SERVICES: dict[str, Block] = {
     "random port": {"port": 55000, "random_port": True},
     "not enabled": {"port": 9100, "starts": "by hand"},
 }
+_STARTED_BY_HAND: tuple[Block, ...] = (
+    {"port": 9100, "starts": "by hand"},
+    {"port": 9100, "starts": "in a session"},
+    {"port": 0, "held_by": "docker", "starts": "by hand"},
+)
 
 
 def draw(seed: int) -> LivedInSite:
@@ -98,4 +103,7 @@ def _newer_services(site: Site, chance: Random) -> None:
     for guest in site.kept_running:
         if chance.random() < 0.3:
             service = chance.choice(list(_NEWER_SERVICES.values()))
+            is_linux = not guest.get("settings", {}).get("ostype", "").startswith("w")
+            if service.get("starts") == "by hand" and is_linux:
+                service = Random(f"started by hand {guest['id']} {guest['name']}").choice(_STARTED_BY_HAND)
             guest.setdefault("services", []).append({**service, "late": chance.choice((0, 0, 10, 30))})

@@ -23,6 +23,7 @@ _MOST_STEPS = 12
 _ADD = re.compile(r"`ha-manager add (\S+)`")
 _RULE = re.compile(r"`ha-manager rules add resource-affinity (\S+) --affinity negative --resources (\S+)`")
 _LINE = re.compile(r"add `(.+?)` under `backup.restore.guests`")
+_START_AT_BOOT = re.compile(r"`systemctl enable |`docker update --restart |[Ll]et an enabled service start ")
 _RESTART = re.compile(r"allow the restart that `pveha plan (.+?)` offers")
 
 
@@ -142,7 +143,7 @@ class OwnerWithNeeds(Owner):
             take(f"the restarts that the plan offers for {sid}", self._allow, ["plan", SITE, *shlex.split(options)])
         if "Make its service retry" in advice and not rules:  # none is proposed, or HA hasn't taken it
             take(f"{sid} retries", self.site.call, changes.make_it_retry, sid)
-        if "`systemctl enable " in advice:
+        if _START_AT_BOOT.search(advice):
             take(f"systemctl enable in {sid}", self.site.call, changes.enable_services, sid)
 
     def _add_line(self, sid: str, line: str) -> bool:

@@ -10,6 +10,7 @@ from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.handles.guests.guest import Guest as WatchedGuest
 from pytest_pveha.logbook.kinds import BootLine, Seen, Services
 from pytest_pveha.logbook.open_runs import lost_offers, open_offers
+from pytest_pveha.observe.offers import Offer
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.scenario.restarted_guests import RestartedGuests
 from pytest_pveha.sim.world import guest_services
@@ -80,9 +81,9 @@ WINDOWS = {"settings": [("ostype", "win11")]}
         ({"port": 5432, "starts": "on loopback"}, {}, ["port 5432 (open only on loopback)"]),
         ({"port": 50000, "starts": "fails"}, {}, ["service-50000.service"]),
         ({"port": 50000, "needs": "vm:999"}, {}, ["the port of service-50000.service"]),
-        ({"port": 8080, "held_by": "docker", "starts": "by hand"}, {}, ["port 8080"]),
+        ({"port": 0, "held_by": "docker", "starts": "fails"}, {}, ["Docker container worker"]),
     ],
-    ids=["UDP", "crash loop", "on Windows", "loopback", "high port", "only the high port", "no restart policy"],
+    ids=["UDP", "crash loop", "on Windows", "loopback", "high port", "only the high port", "Docker worker"],
 )
 def test_a_service_that_doesnt_serve_again_is_named(service: dict, system: dict, missing: list[str]) -> None:
     night = Night(guest(110, ha=True, services=[service], **system), blocks=RESTART)
@@ -107,9 +108,9 @@ def test_what_starts_on_demand_or_has_a_random_port_is_not_lost(system: dict) ->
     [
         ({"port": 8080, "held_by": "docker", "late": 200}, {"held": [8080]}),
         ({"port": 8080, "held_by": "systemd", "late": 200}, {"held": [8080]}),
-        ({"port": 8080, "starts": "in a session"}, {"unseen": ["port 8080"]}),
+        ({"port": 40000, "starts": "in a session"}, {"unseen": ["port 40000"]}),
     ],
-    ids=["Docker", "systemd", "session"],
+    ids=["Docker", "systemd", "a login's random port"],
 )
 def test_what_we_cant_ask_is_neither_lost_nor_seen(service: dict, seen_less: dict) -> None:
     night = Night(guest(110, ha=True, services=[service]), blocks=RESTART)
@@ -131,6 +132,46 @@ def test_no_guest_stops_whose_running_service_isnt_enabled(monkeypatch, kind: di
     with pytest.raises(PreflightRefused, match=r"systemctl enable worker\.service"):
         night.empty()
     assert (night.end(), night.told("guest_process_stop")) == ([], [])
+
+
+STARTED_BY_HAND = [
+    pytest.param({"port": 8080, "starts": "in a session"}, "port 8080", id="nohup"),
+    pytest.param({"port": 5140, "protocol": "udp", "starts": "in a session"}, "UDP port 5140", id="UDP"),
+    pytest.param({"port": 0, "held_by": "docker", "starts": "by hand"}, "Docker container worker", id="Docker"),
+]
+
+
+@pytest.mark.parametrize("is_seen_early", [True, False], ids=["in the plan", "just before the stop"])
+@pytest.mark.parametrize(("service", "name"), STARTED_BY_HAND)
+def test_no_guest_stops_whose_application_was_started_by_hand(monkeypatch, service, name, is_seen_early) -> None:
+    if not is_seen_early:
+        monkeypatch.setattr(MoveFacts, "not_enabled", lambda facts, sid: ())
+    night = Night(guest(110, kind="ct", services=[service]))
+    with pytest.raises(PreflightRefused, match=f"wouldn't start {name}"):
+        night.empty()
+    assert (night.end(), night.told("guest_process_stop")) == ([], [])
+
+
+@pytest.mark.parametrize(("service", "name"), STARTED_BY_HAND)
+def test_an_application_that_our_restart_has_lost_makes_the_cluster_dirty(monkeypatch, service, name) -> None:
+    monkeypatch.setattr(Offer, "would_stay_down", frozenset())
+    night = Night(guest(110, kind="ct", ha=True, services=[service]), blocks=CLEAN_STOP)
+    night.empty()
+    assert boots(night)[0].services.not_enabled == [name]
+    recall(night.observer, night.lines)
+    with pytest.raises(HealFailed, match=f"ct:110 still lacks {name}"):
+        require_services_back(night.observer)
+    require_services_back(night.observer, accept=True)
+    assert lost_offers(night.lines) == []
+
+
+@pytest.mark.parametrize(
+    "service", [{"port": 0, "starts": "in a session"}, {"port": 0, "held_by": "docker"}], ids=["shell", "policy"]
+)
+def test_a_shell_or_a_container_with_a_restart_policy_prevents_no_restart(service: dict) -> None:
+    night = Night(guest(110, kind="ct", ha=True, services=[service]), blocks=CLEAN_STOP)
+    night.empty()
+    assert (boots(night)[0].services.is_complete, night.harm) == (True, [])
 
 
 def test_a_vm_whose_service_isnt_enabled_migrates_live_although_it_may_restart() -> None:

@@ -1,0 +1,37 @@
+"""The names of what runs in a guest although no boot would start it, and what its owner can do about that.
+
+A unit has its own name. That has no blank (systemd.unit(5)), and all other names have one.
+"""
+
+import shlex
+from collections.abc import Collection
+
+
+def port_name(protocol: str, port: int) -> str:
+    return f"port {port}" if protocol == "tcp" else f"UDP port {port}"
+
+
+def container_name(engine: str, name: str) -> str:
+    return f"{engine} container {name}"
+
+
+def units_among(names: Collection[str]) -> list[str]:
+    return sorted(name for name in names if " " not in name)
+
+
+def how_to_start_at_boot(names: Collection[str]) -> str:
+    """Return what to do in the guest, so that its next boot starts all of these."""
+    steps = []
+    if units := units_among(names):
+        steps.append(f"run `{shlex.join(['systemctl', 'enable', *units])}` in it")
+    if in_docker := _containers_of("Docker", names):
+        steps.append(f"run `{shlex.join(['docker', 'update', '--restart', 'unless-stopped', *in_docker])}` in it")
+    others = sorted(set(names).difference(units, (container_name("Docker", name) for name in in_docker)))
+    if others:
+        steps.append(f"let an enabled service start the program behind {', '.join(others)}")
+    return " and ".join(steps)
+
+
+def _containers_of(engine: str, names: Collection[str]) -> list[str]:
+    prefix = container_name(engine, "")
+    return sorted(name.removeprefix(prefix) for name in names if name.startswith(prefix))

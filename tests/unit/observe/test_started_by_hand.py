@@ -1,0 +1,112 @@
+"""Which ports of a login, and which containers, no boot would start."""
+
+import json
+
+import pytest
+
+from pytest_pveha.handles.guests.agent import Inside, ProgramResult
+from pytest_pveha.observe.offers import Offer, read_offer
+from tests.support.fake_site import NOW, fake, fake_observer
+
+LOGIN = "/user.slice/user-0.slice/session-3.scope"
+MANAGER = "/user.slice/user-1000.slice/user@1000.service"
+DOCKER = "docker.service"
+PODMAN = f"libpod-{1:064x}.scope"
+COMPOSE = {"com.docker.compose.project.working_dir": "/srv/shop"}
+
+
+def offered(replies: dict[str, str]) -> Offer:
+    def run(words: tuple[str, ...]) -> ProgramResult:
+        return ProgramResult(0, replies.get(" ".join(words[:2]), ""), "", NOW, NOW)
+
+    inside = fake(Inside, sid="ct:1", node="n1", run=run, is_windows=False)  # type: ignore[type-abstract]
+    return read_offer(fake_observer(inside=lambda sid, node: inside), "ct:1", "n1")
+
+
+def on_loopback(port: int, program: str, group: str, linger: str = "no") -> Offer:
+    process = f'users:(("{program}",pid=286,fd=3)) uid:1000'
+    return offered(
+        {
+            "grep -hE": f"local_address\n 0: 0100007F:{port:04X} 00000000:0000 0A 0:0 0:0 0 0 0 77 1\n",
+            "ss -tulne": f"tcp LISTEN 0 128 127.0.0.1:{port} 0.0.0.0:* {process} ino:77 sk:5 cgroup:{group} <->\n",
+            "systemctl list-units": "user@1000.service loaded active running User\n",
+            "loginctl show-user": f"Linger={linger}\n",
+        }
+    )
+
+
+@pytest.mark.parametrize(
+    ("port", "program", "group", "is_service"),
+    [
+        pytest.param(3000, "node", LOGIN, True, id="nohup"),
+        pytest.param(3000, "node", "/.lxc", True, id="pct enter"),
+        pytest.param(3000, "node", f"{MANAGER}/tmux-spawn-1f.scope", True, id="tmux"),
+        pytest.param(3000, "node", f"{MANAGER}/app.slice/shop.service", True, id="a user's unit"),
+        pytest.param(3000, "sshd-session", LOGIN, False, id="forward"),
+        pytest.param(6010, "sshd", LOGIN, False, id="X11"),
+        pytest.param(41234, "code-server", LOGIN, False, id="random port"),
+    ],
+)
+def test_a_logins_fixed_port_would_stay_down(port: int, program: str, group: str, is_service: bool) -> None:
+    offer = on_loopback(port, program, group)
+    assert (offer.ports, offer.would_stay_down) == (({port}, {f"port {port}"}) if is_service else (set(), set()))
+
+
+def test_a_boot_starts_the_units_of_a_user_who_lingers_but_not_that_users_tmux() -> None:
+    offer = on_loopback(3000, "node", f"{MANAGER}/app.slice/shop.service", linger="yes")
+    assert (offer.ports, offer.would_stay_down) == ({3000}, set())
+    assert on_loopback(3000, "node", f"{MANAGER}/tmux-spawn-1f.scope", linger="yes").would_stay_down == {"port 3000"}
+
+
+def test_a_port_that_only_one_reading_has_prevents_no_stop() -> None:
+    earlier = on_loopback(3001, "node", LOGIN)
+    later = on_loopback(3000, "node", LOGIN)
+    assert (earlier.lasting(later).would_stay_down, later.lasting(later).would_stay_down) == (set(), {"port 3000"})
+
+
+def unit(command: str, name: str = "shop.service", wanted_by: str = "multi-user.target", folder: str = "") -> str:
+    return f"Id={name}\nExecStart={{ argv[]={command} ; pid=0 }}\nWantedBy={wanted_by}\nWorkingDirectory={folder}"
+
+
+@pytest.mark.parametrize(
+    ("engine", "container", "service", "stays_down"),
+    [
+        (DOCKER, {}, "", True),
+        (DOCKER, {"policy": "on-failure"}, "", True),
+        (DOCKER, {"policy": "unless-stopped"}, "", False),
+        (DOCKER, {"program": "/bin/bash"}, "", False),
+        (DOCKER, {"labels": {"com.docker.swarm.task.id": "1"}}, "", False),
+        (DOCKER, {}, unit("/usr/bin/docker start -a web"), False),
+        (DOCKER, {}, unit("/usr/bin/docker run --rm shop:1"), False),
+        (DOCKER, {}, unit("/usr/bin/docker run --name other shop:1"), True),
+        (DOCKER, {}, unit("/usr/bin/docker start web", wanted_by=""), True),
+        (DOCKER, {"labels": COMPOSE}, unit("/usr/bin/docker compose up -d", folder="/srv/shop"), False),
+        (DOCKER, {"labels": COMPOSE}, unit("/usr/bin/docker compose -f /srv/shop/compose.yml up"), False),
+        (DOCKER, {"labels": COMPOSE}, unit("/usr/bin/docker compose up -d", folder="/srv/other"), True),
+        (PODMAN, {"policy": "always"}, "", True),
+        (PODMAN, {"policy": "always"}, unit("/usr/bin/podman start --all", "podman-restart.service"), False),
+        (PODMAN, {"labels": {"PODMAN_SYSTEMD_UNIT": "shop.service"}}, unit("/srv/start"), False),
+    ],
+)
+def test_a_container_needs_a_policy_or_a_unit(engine: str, container: dict, service: str, stays_down: bool) -> None:
+    usual = {"name": "/web", "program": "/app", "arguments": [], "image": "shop:1", "policy": "no", "labels": None}
+    client = "docker" if engine == DOCKER else "podman"
+    replies = {
+        "grep -hE": "local_address\n",
+        "systemctl list-units": f"{engine} loaded active running Engine\n",
+        "systemctl show": f"Id={DOCKER}\nWantedBy=multi-user.target\n\n{service}\n",
+        f"{client} ps": "web\n",
+        f"{client} container": json.dumps(list((usual | container).values())),
+    }
+    assert offered(replies).would_stay_down == ({f"{client.title()} container web"} if stays_down else set())
+
+
+def test_a_restart_policy_needs_a_docker_that_starts_at_boot() -> None:
+    replies = {
+        "grep -hE": "local_address\n",
+        "systemctl list-units": f"{DOCKER} loaded active running Engine\n",
+        "systemctl show": f"Id={DOCKER}\nTriggeredBy=docker.socket\n",
+        "docker ps": "web\n",
+        "docker container": json.dumps(["/web", "/app", [], "shop:1", "always", {}]),
+    }
+    assert offered(replies).would_stay_down == {DOCKER}
