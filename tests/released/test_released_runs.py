@@ -95,7 +95,7 @@ def test_a_sealed_run_is_judged(shell: Shell, release: Path, sealed_run: Path) -
     assert f"verdict: {sealed_verdict(sealed_run).upper()}" in done.out
     today = judge(read(sealed_run / "journal.jsonl")).tests
     assert sum(test.verdict == "accepted" and test.id != "gate" for test in today) >= ACCEPTED[release.name]
-    assert ("\n  PROVEN  " in done.out, "\n  FAILED  " in done.out) == (True, False)
+    assert ("\n  PASSED  " in done.out, "\n  FAILED  " in done.out) == (True, False)
     rules = rules_of(sealed_run / "journal.jsonl")
     assert (f"this run was made under rules {rules} for judging" in done.out) == (rules != RULES)
 
