@@ -5,9 +5,11 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from releases import keep_proofs, lost, raise_rto, shape, unpack
+from releases import keep_proofs, killed, lost, raise_rto, shape, unpack
 
 from pytest_pveha.acceptance.audit.recompute import recompute
+from pytest_pveha.logbook import open_faults, read
+from pytest_pveha.results.history.folder import read_killed
 from tests.simulated.cli.commands.cli_kit import Shell
 
 pytestmark = pytest.mark.slow
@@ -58,3 +60,22 @@ def test_its_guests_get_the_wait_for_a_lock_that_the_run_did_not_count(shell: Sh
     (new,) = set(old.parent.glob("2*")) - {old}
     rows = json.loads((new / "acceptance.json").read_bytes())["completeness"]["requirements"]
     assert (done.code, {row["state"] for row in rows if row["kind"] == "guest"}) == (6, {"can't be proven here"})
+
+
+def test_a_killed_acceptance_is_healed_and_taken_off_both_registers(shell: Shell) -> None:
+    """Its simulated site is gone and its rules are older, so it gets no seal. Its finished tests still count."""
+    state = Path(shell.environment["PVEHA_STATE"])
+    entry = killed(Path(__file__).with_name("2cbc4469"), shell.place, state)
+    (run,) = shell.place.glob("reports/office/2*")
+    (unsealed,) = state.glob("unsealed/*/*.unsealed")
+    here = {"folder": str(run.resolve()), "working_directory": str(shell.place)}
+    unsealed.write_text(json.dumps(json.loads(unsealed.read_bytes()) | here), encoding="utf-8")
+    (fault,) = open_faults(read(run / "journal.jsonl"))
+    assert (fault.fault, fault.params) == ("power-cut-1", {"node": "pve2"})
+
+    done = shell.pveha("heal", "site.yml")
+    assert done.code == 0, done.out + done.err
+    assert (entry.exists(), unsealed.exists(), (run / "MANIFEST").exists()) == (False, False, False), done.out
+    finished = read_killed(run)
+    assert finished is not None, done.out
+    assert ("power-cut", "pve1") in {(proof.cell.fault, proof.cell.subject) for proof in finished.proofs}
