@@ -106,12 +106,12 @@ def test_the_runs_of_a_scenario_share_a_row() -> None:
 
 
 def test_a_finding_says_who_does_what_until_when() -> None:
-    """Severity, observation, impact with the open questions, remedy, and owner and day from the inventory."""
+    """Severity, observation, impact, remedy, and owner and day from the inventory."""
     (finding,) = found()
     assert finding.severity == "high"
     assert finding.observation.startswith("registry.internal.example.org (vm:101) ")
     assert finding.remedy == f"{MEASURES['recovery_time'].remedy}."
-    assert "Not met: “Guests survive a storage outage" in finding.impact
+    assert finding.impact == "The cluster may do the same in a real failure."
     assert finding.command == "pveha run made-up.yml -m 'destructive or readiness' -k test_loss_of_kind_3"
     assert (finding.owner, finding.due) == ("platform team", "2026-02-01")
 

@@ -213,7 +213,7 @@ def test_the_network_is_closed_if_all_bmcs_respond_only_to_us(rack_with, bmc: di
 @pytest.mark.usefixtures("in_process")
 @pytest.mark.parametrize(
     ("demand", "verdict", "code"),
-    [({}, "not proven", "bmc-network-closed"), ({"fence_path": "10 s"}, "rejected", "broken_paths")],
+    [({}, "not applicable", "bmc-network-closed"), ({"fence_path": "10 s"}, "rejected", "broken_paths")],
 )
 def test_a_closed_network_rejects_only_on_demand(demand: dict[str, str], verdict: str, code: str) -> None:
     with whole_run.place() as place:
@@ -223,8 +223,7 @@ def test_a_closed_network_rejects_only_on_demand(demand: dict[str, str], verdict
         YAML().dump(inventory, path)
         judged = whole_run.run(path, place, "-m", "readiness", suites=whole_run.ROOT / "suites/fencing").verdict
     (test,) = (test for test in judged["tests"] if "test_every_node_reaches_every_bmc" in test["id"])
-    broken = [claim for claim in test["claims"] if claim["measure"] == "broken_paths"]
-    assert {claim["verdict"] for claim in broken} == {verdict}
+    assert test["verdict"] == verdict
     assert code in {finding["code"] for test in judged["tests"] for finding in test["findings"]}
 
 

@@ -88,6 +88,7 @@ def quick_run(**kind: bool) -> dict[str, Any]:
     """A run whose only test is the classic power cut of pve1, with vm:105 as a test guest."""
     verdict, _, _ = samples.run(**kind)
     verdict["tests"][2]["id"] = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
+    verdict["tests"][2]["scenario"] = "power-cut/one-node"
     del verdict["tests"][1]
     nodes = {"pve1": verdict["tests"][1]["verdict"], "pve2": "not proven", "pve3": "not proven"}
     stops = [{"guest": "vm:101", "crashes": 0, "restarts": 0, "migrations": 2, "complete": True}]
