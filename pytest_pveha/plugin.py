@@ -16,8 +16,6 @@ from pathlib import Path
 
 import pytest
 
-lazy from pytest_pveha.whole_files import read_whole, text_of
-
 SCOPES = ("one-per-role", "covering", "one-per-room", "all")
 
 MARKERS = (
@@ -211,6 +209,9 @@ def _names_site(config: pytest.Config) -> bool:
 
 def _describes_site(path: Path) -> bool:
     """Return whether the file looks like an inventory of ours. Another plugin's ``--inventory`` has another format."""
+    # not lazy: pytest reads every global of a plugin, and that would load it
+    from pytest_pveha.whole_files import read_whole, text_of
+
     try:
         text = text_of(read_whole(path))
     except OSError:
