@@ -205,7 +205,7 @@ backup:
     # confirmed_outside: J. Doe, 2026-02-15   # who checked that it isn't a guest here, if the nodes can't tell
   restore:                    # tests restore a copy that reaches no other machine, and remove it afterwards
     ids: [9000, 9099]         # VMIDs for the copies; only free ones are used
-    storage: vm-ssd
+    storage: vm-ssd           # default: each guest's own; a copy on another one times no boot
     node: pve3
     live: true
     checksum_file: /srv/canary/fixed.bin

@@ -36,7 +36,7 @@ ceph: {}
 # A restored copy gets a VMID from this range. It boots on a closed bridge, and the run removes it afterwards.
 backup:
   storage: pbs1
-  restore: {ids: [9000, 9009], storage: local-lvm, checksum_file: /srv/fixed.bin}
+  restore: {ids: [9000, 9009], checksum_file: /srv/fixed.bin}
 
 objectives:
   tiers:

@@ -54,7 +54,6 @@ backup:
   storage: pbs1
   restore:
     ids: [9000, 9009]
-    storage: local-lvm
     checksum_file: /srv/fixed.bin
 
 # A measurement passes only if its whole error interval meets the objective.

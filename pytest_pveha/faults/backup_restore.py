@@ -38,12 +38,13 @@ from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.failover.model import LostParts
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import Offer, read_offer
-from pytest_pveha.observe.site_facts.backups import Listed, backups_with, find_own, stated_size
+from pytest_pveha.observe.site_facts.backups import Listed, backups_with, find_own, stated_size, storage_for_copy
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.free_numbers import places, vacant
 from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.observe.watchers.agents import lacks_agent
 from pytest_pveha.passes import is_planning, once_per_pass
+from pytest_pveha.terms.boot_settings import BOOT_STORAGE
 from pytest_pveha.terms.finding import Finding, carrying
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.identity import without_identity
@@ -85,11 +86,15 @@ def _no_free_vmid(observer: Observer) -> Finding | None:
     site = observer.site
     if site.backups is None or (block := site.backups.block.restore) is None:
         return None
-    storage = site.storages.defined().get(block.storage)
-    nodes = [name for name in site.nodes.names if storage is not None and storage.on(name)]
-    if not nodes or _first_free_vmid(observer, site.backups, block, block.node or nodes[0]) is not None:
+    nodes = _nodes_with(site, block.storage) if block.storage else list(site.nodes.names)
+    if not nodes or _first_free_vmid(observer, site.backups, block, block.storage, block.node or nodes[0]) is not None:
         return None
     return NO_FREE_ID("", "all from {} to {} are taken".format(*block.ids))
+
+
+def _nodes_with(site: Site, name: str) -> list[str]:
+    storage = site.storages.defined().get(name)
+    return [node for node in site.nodes.names if storage is not None and storage.on(node)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +144,7 @@ class GuestRestored(Fault):
     also_excluded: tuple[tuple[str, str], ...] = ()
     """Each job and number that we have excluded for the copies that run beside it."""
     boot_settings: tuple[tuple[str, str], ...] = ()
-    """The virtual hardware in the backup. The guest may have got another since."""
+    """The virtual hardware in the backup, and the copy's storage. The guest may have others."""
     bridges: tuple[tuple[str, str, int, bool], ...] = ()
     """Those of its own closed network, as in ``ClosedNetwork``."""
     has_agent: bool = True
@@ -544,6 +549,7 @@ class Choice:
     backup: Backup
     copy_sid: str
     node: str
+    storage: str
     terms: Restore
     original: Original
     contents: Contents
@@ -573,7 +579,7 @@ class Choice:
 
     def size(self, site: Site) -> int:
         """Return the most bytes that the copy takes, as ``GuestRestored.reach`` has them."""
-        return stated_size(site, self.guest.sid) or max(self.backup.size, self.unpacked)
+        return stated_size(site, self.guest.sid, self.storage) or max(self.backup.size, self.unpacked)
 
     def copy(self, fault: GuestRestored) -> RestoredCopy:
         """Describe the copy that this restore creates, with the inventory's settings for checking it."""
@@ -586,6 +592,7 @@ class Choice:
             fault.tag,
             fault.since,
             self.original,
+            storage=fault.storage,
             file=self.guest.content_file or guest_block.checksum_file or "",
             command=guest_block.command or (),
             compared=self.terms.check_inside,
@@ -634,17 +641,19 @@ def chosen(observer: Observer, guest: Guest, planned_node: str = "") -> Choice:
         backup_node = node_with_newest(site, backups, guest.sid, original_guest.node)
         backup = newest_backup(site, backups, guest.sid, backup_node)
         note_age(observer, backup)
+        guest_config = site.copies.settings(guest.sid, original_guest.node) or {}
+        storage = storage_for_copy(restore, guest_config)
+        nodes = site.nodes.names if restore.storage else _nodes_for_own_storage(site, guest.sid, storage)
         node = backup_node
         if backups.shared():
             node = (
                 restore.node
                 or planned_node
-                or _usable_recovery_node(observer, backup, restore.storage)
-                or _most_free_memory(observer, site.nodes.names)
+                or _usable_recovery_node(observer, backup, storage)
+                or _most_free_memory(observer, nodes)
             )
-        copy_sid = _id_of_copy(observer, guest, restore, node)
+        copy_sid = _id_of_copy(observer, guest, restore, storage, node)
         contents = _contents(observer, backups, backup, copy_sid, node)
-        guest_config = site.copies.settings(guest.sid, original_guest.node) or {}
         # VMIDs are reused, so the backup may be of an earlier guest with this number
         if contents.is_of_another(guest_config):
             raise SiteError(f"{backup.volume} couldn't be read at first, and is another guest's")
@@ -654,7 +663,18 @@ def chosen(observer: Observer, guest: Guest, planned_node: str = "") -> Choice:
     except SiteError as error:
         code = SITE_CHANGING if LOCKED.search(str(error)) else SITE_UNREADABLE
         raise refusal(code, f"what would be restored cannot be told, so nothing was made: {error}") from error
-    return Choice(guest, backup, copy_sid, node, restore, original_guest, contents, has_agent=has_agent)
+    return Choice(guest, backup, copy_sid, node, storage, restore, original_guest, contents, has_agent=has_agent)
+
+
+def _nodes_for_own_storage(site: Site, sid: str, name: str) -> list[str]:
+    """Return the nodes that have the guest's boot storage. Raises PreflightRefused if that can't take a copy."""
+    storage = site.storages.defined().get(name)
+    if storage is None or not storage.allocates:
+        raise refusal(
+            INVENTORY_INCOMPLETE,
+            f"{sid} boots from a storage that takes no new disks; name one for copies in backup.restore.storage",
+        )
+    return [node for node in site.nodes.names if storage.on(node)]
 
 
 def _chosen_on_standby(observer: Observer, guest: Guest, planned_node: str) -> Choice:
@@ -676,10 +696,11 @@ def _chosen_on_standby(observer: Observer, guest: Guest, planned_node: str) -> C
     if node not in nodes:
         with_space = [name for name in nodes if _has_space(takeover.usage(name), takeover.size(guest.sid))]
         node = _most_free_memory(observer, with_space or nodes)
-    copy_sid = _id_of_copy(observer, guest, restore_block, node)
+    copy_sid = _id_of_copy(observer, guest, restore_block, takeover.onto, node)
     saved_guest = Original.saved_as(saved.contents.settings)
     ejected = tuple(takeover.missing_images(guest.sid, node))
-    return Choice(guest, saved.usable[0], copy_sid, node, restore_block, saved_guest, saved.contents, ejected)
+    backup = saved.usable[0]
+    return Choice(guest, backup, copy_sid, node, takeover.onto, restore_block, saved_guest, saved.contents, ejected)
 
 
 def _has_space(usage: StorageUsage, size: int) -> bool:
@@ -687,13 +708,14 @@ def _has_space(usage: StorageUsage, size: int) -> bool:
     return usage.active and usage.used + size < NEARFULL * usage.total
 
 
-def _id_of_copy(observer: Observer, guest: Guest, restore: Restore, node: str) -> str:
+def _id_of_copy(observer: Observer, guest: Guest, restore: Restore, storage: str, node: str) -> str:
     """Return the service id for the guest's copy, with the first free VMID. Raises PreflightRefused without one."""
     site = observer.site
     assert site.backups is not None
     # a plan asks this for each guest, so the answer is cached until the site may have changed
     number = once_per_pass(
-        (site.cluster, _first_free_vmid, node), partial(_first_free_vmid, observer, site.backups, restore, node)
+        (site.cluster, _first_free_vmid, storage, node),
+        partial(_first_free_vmid, observer, site.backups, restore, storage, node),
     )
     if number is None:
         first, last = restore.ids
@@ -721,7 +743,7 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool, at_most
         sid=choice.guest.sid,
         copy=choice.copy_sid,
         node=choice.node,
-        storage=choice.terms.storage,
+        storage=choice.storage,
         volume=choice.backup.volume,
         size=choice.backup.size,
         memory=choice.memory,
@@ -733,8 +755,8 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool, at_most
         disks=len(disk_sizes),
         unpacked=choice.unpacked,
         jobs=tuple((job.id, job.excluded) for job in jobs if job.begins < removed_at),
-        stated=stated_size(site, choice.guest.sid) or 0,
-        boot_settings=tuple(sorted(boot_settings(settings).items())),
+        stated=stated_size(site, choice.guest.sid, choice.storage) or 0,
+        boot_settings=tuple(sorted((boot_settings(settings) | {BOOT_STORAGE: choice.storage}).items())),
         has_agent=choice.has_agent,
         is_shared=choice.is_shared,
     )
@@ -761,24 +783,24 @@ def _check_restore(site: Site, choice: Choice, *, live: bool) -> None:
             f"it is not made",
         )
     agent_privilege = AGENT_USED if choice.guest.canary or choice.terms.runs_programs(choice.guest.sid) else AGENT_ASKED
-    if why := not_restorable(site, settings, choice.copy_sid, choice.terms.storage, agent_privilege, [choice.node]):
+    if why := not_restorable(site, settings, choice.copy_sid, choice.storage, agent_privilege, [choice.node]):
         raise refusal(
             RESTORE_DENIED, f"the backup of {choice.guest.sid} is not restored, which says nothing about it: {why}"
         )
 
 
-def _first_free_vmid(observer: Observer, backups: Backups, restore: Restore, node: str) -> int | None:
+def _first_free_vmid(observer: Observer, backups: Backups, restore: Restore, onto: str | None, node: str) -> int | None:
     """Return the first number of the range that no guest, HA resource, replication job or volume has.
 
-    Only the storage for the copy must answer. Volumes that another one hides are safe too: the undo deletes none.
+    Only the copy's storage ``onto`` must answer. Volumes that another one hides are safe too: the undo deletes none.
     """
     site = observer.site
     disk_storages = places(site, lambda storage: storage.content & HOLDS_GUESTS, node)
-    elsewhere = [place for place in disk_storages if place != (restore.storage, node)]
+    elsewhere = [place for place in disk_storages if place != (onto, node)]
 
     def owns_volume(number: int) -> bool:
         sid = str(GuestId.vm(number))
-        if backups.disks(restore.storage, sid, node):
+        if onto and backups.disks(onto, sid, node):
             return True
         for storage, name in list(elsewhere):
             try:

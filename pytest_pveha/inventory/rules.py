@@ -432,6 +432,8 @@ def standby_is_only_that(inventory: Inventory) -> Iterator[InventoryFinding]:
     if restore is None:
         yield InventoryFinding(("standby",), "needs backup.storage and backup.restore; expected both")
         return
+    if restore.storage is None:
+        yield InventoryFinding(("backup", "restore"), "lacks storage; expected the one that a standby restores to")
     keys: list[Where] = [(key,) for key in _NEED_AN_ORIGINAL if getattr(restore, key)]
     keys += [("guests", sid, "checksum_file") for sid, own in restore.guests.items() if own.checksum_file]
     keys += [("guests", sid, "needs") for sid, own in restore.guests.items() if own.needs]

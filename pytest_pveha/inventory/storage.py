@@ -119,8 +119,9 @@ class Restore(Block):
 
     ids: tuple[Annotated[int, Field(ge=100)], Annotated[int, Field(ge=100)]]
     """Guest numbers for restored copies. One that has no guest and no volume is used, and released again."""
-    storage: StorageId
-    """Where the copies' disks go."""
+    storage: StorageId | None = None
+    """The only storage that copies may use. Default: that of each guest's boot disk. A copy on another storage proves
+    the restore, but doesn't time its guest's boot. A standby needs this key."""
     node: NodeName | None = None
     """Where copies are restored. Default: the guest's recovery node if it has room, else the emptiest node."""
     live: bool = False

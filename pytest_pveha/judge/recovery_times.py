@@ -29,7 +29,7 @@ from pytest_pveha.logbook.kinds import (
     SharedBoot,
     Timed,
 )
-from pytest_pveha.terms.boot_settings import changed_settings
+from pytest_pveha.terms.boot_settings import BOOT_STORAGE, boot_storage, changed_settings
 from pytest_pveha.terms.crashed_disks import mount_wait, without_mounts
 from pytest_pveha.terms.expectations import BOOTED, COPY_BOOTS, COPY_RUNS, copy_state, system_state
 from pytest_pveha.terms.fault_kinds import Takes, fault_kind
@@ -97,7 +97,27 @@ def _boot_times(facts: RunFacts) -> dict[str, Timed]:
             boots[sid] = _with_facts_of_copy(boots[sid], line)
     for sid in boots.keys() & guests.keys():
         boots[sid] = replace(boots[sid], starts_together=guests[sid].starts_together)
+    for sid, storage in _restored_to_storage_of_others(facts, guests).items():
+        if sid in boots and boots[sid].by != Timed.RESTART and (settings := boots[sid].settings):
+            boots[sid] = replace(boots[sid], settings={**settings, BOOT_STORAGE: storage})
     return boots
+
+
+def _restored_to_storage_of_others(facts: RunFacts, guests: Mapping[str, GuestOutlook]) -> dict[str, str]:
+    """Return guest → its copy's storage, if only other HA guests boot from that.
+
+    Before version 0.9, ``init`` chose the majority's storage, and a copy's settings didn't name its own.
+    """
+    own = {sid: storage for sid, guest in guests.items() if guest.ha and (storage := boot_storage(guest.settings))}
+    in_use = set(own.values())
+    storages = {}
+    for test in facts.tests.values():
+        for fault in test.faults:
+            storage = str(fault.params.get("storage"))
+            is_named = BOOT_STORAGE in _pairs(fault.params.get("boot_settings"))
+            if not is_named and storage in in_use and own.get(fault.restores, storage) != storage:
+                storages[fault.restores] = storage
+    return storages
 
 
 def _in_largest_group(copies: Sequence[Timed]) -> SharedBoot | None:
@@ -175,7 +195,7 @@ def _timings(facts: RunFacts, measure: Callable[[TestFacts], Iterator[tuple[str,
     for test in undamaged(facts):
         for subject, timed in measure(test):
             settings = guests[subject].settings if subject in guests else None
-            if changed_settings(timed.settings, settings):  # the backup has the guest's former hardware
+            if changed_settings(timed.settings, settings):  # a copy with former hardware, or on another storage
                 continue
             timings.setdefault(subject, []).append(replace(timed, run=facts.opened.run, settings=settings))
     return timings

@@ -89,6 +89,7 @@ class RestoredCopy:
     tag: str
     since: int
     original: Original
+    storage: str = field(default="", kw_only=True)
     file: str = ""
     """A file whose checksum identifies the guest; empty if the inventory has none."""
     command: tuple[str, ...] = ()
@@ -522,9 +523,9 @@ def _foreign_drives(observer: Observer, copy: RestoredCopy, settings: Mapping[st
     """
     site = observer.site
     drives = foreign_volumes(settings, copy.sid)
-    if not drives or site.backups is None or (restore := site.backups.block.restore) is None:
+    if not drives or site.backups is None or not copy.storage:
         return drives
-    own_volumes = site.backups.disks(restore.storage, copy.sid, copy.node)
+    own_volumes = site.backups.disks(copy.storage, copy.sid, copy.node)
     return {key: volume for key, volume in drives.items() if volume not in own_volumes}
 
 

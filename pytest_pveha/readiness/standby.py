@@ -265,7 +265,7 @@ class _Tier:
         """The guests' disks must fit on the target storage. If that depends on thin provisioning, we can't tell."""
         takeover = self._takeover
         nodes_by_guest = self._places()
-        storage = takeover.storage(takeover.terms.storage)
+        storage = takeover.storage(takeover.onto)
         nodes = sorted(set(chain(*nodes_by_guest.values())))
         allowed: dict[str, list[str]] | None = nodes_by_guest
         if storage.shared:  # all nodes show the same space, and every guest can use it

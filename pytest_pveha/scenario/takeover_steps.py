@@ -89,7 +89,7 @@ def _not_allowed(takeover: Takeover, step: TakeoverStep) -> Finding | None:
     copy_sid = str(GuestId(guest.kind, str(restore.ids[0])))
     privilege = AGENT_USED if restore.runs_programs(step.sid) else AGENT_ASKED
     nodes = takeover.nodes_for(step.sid)
-    if why := not_restorable(takeover.site, step.settings, copy_sid, restore.storage, privilege, nodes):
+    if why := not_restorable(takeover.site, step.settings, copy_sid, takeover.onto, privilege, nodes):
         return carried_by(refusal(RESTORE_DENIED, why))[0]
     return None
 
@@ -118,7 +118,7 @@ class _Capacity:
         node = max(self._takeover.nodes_for(step.sid), key=self._space)
         if step.size >= self._space(node):
             figures = f"it needs {gib(step.size)}, and {gib(self._space(node))} may be used"
-            return NO_SPACE(step.sid, figures, storage=self._takeover.terms.storage, limit=NEARFULL)
+            return NO_SPACE(step.sid, figures, storage=self._takeover.onto, limit=NEARFULL)
         return NO_MEMORY(step.sid, f"it needs {gib(step.memory)}, and {gib(self._free[node])} are left", node=node)
 
     def best_node(self, steps: Sequence[TakeoverStep]) -> str:
@@ -140,7 +140,7 @@ class _Capacity:
         """
         takeover = self._takeover
         nodes = self._fitting_alone(step) or takeover.nodes_for(step.sid)
-        if not takeover.storage(takeover.terms.storage).shared:
+        if not takeover.storage(takeover.onto).shared:
             nodes = [node for node in nodes if self._reserved_space[node] + step.size < self._space(node)] or nodes
         # the copies can reach each other only on the hub
         is_together = hub in nodes and step.memory <= self._memory_left(hub) - self._promised[hub]

@@ -7,13 +7,31 @@ MEMORY: Final = "memory"
 CORES: Final = "number of cores"
 BOOT_VOLUME: Final = "boot volume"
 BOOT_VOLUME_SIZE: Final = "boot volume's size"
+BOOT_STORAGE: Final = "boot storage"
+"""Only a restored copy has this setting, because its ``BOOT_VOLUME`` is the one that the backup names."""
+
+
+def boot_storage(settings: Mapping[str, str] | None) -> str:
+    """Return the storage from which a guest with these settings boots; empty if that is unknown."""
+    if not settings:
+        return ""
+    return settings.get(BOOT_STORAGE) or settings.get(BOOT_VOLUME, "").partition(":")[0]
+
+
+def is_other_storage(storage: str | None, settings: Mapping[str, str] | None) -> bool:
+    """Return whether that storage is known not to be the one from which the guest boots."""
+    return bool(storage) and boot_storage(settings) not in ("", storage)
 
 
 def changed_settings(then: Mapping[str, str] | None, now: Mapping[str, str] | None) -> list[str]:
     """Return the changed settings that make an earlier boot or trial worthless; none if either side is unknown."""
     if not then or not now:
         return []
-    return [name for name in sorted({*then, *now}) if _matters(name, then.get(name, ""), now.get(name, ""))]
+    names = {*then, *now} - {BOOT_STORAGE}
+    changed = [name for name in names if _matters(name, then.get(name, ""), now.get(name, ""))]
+    if is_other_storage(boot_storage(then), now):
+        changed.append(BOOT_STORAGE)
+    return sorted(changed)
 
 
 def _matters(name: str, old: str, new: str) -> bool:

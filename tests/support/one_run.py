@@ -21,7 +21,7 @@ def small_site(**simulator: object) -> dict[str, Any]:
         "cluster": {"name": "small"},
         "nodes": {"pve1": {}, "pve2": {}, "pve3": {}},
         "find_guests": {"tier": "gold"},
-        "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "local-lvm"}},
+        "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009]}},
         "objectives": {"tiers": {"gold": {"rto": "8 min"}}, "restore_rto": "15 min"},
         "simulator": {"links": 2, "boot_seconds": 40, "shutdown_policy": "migrate", "guests": GUESTS, **simulator},
     }

@@ -361,6 +361,9 @@ BOOT_UNTIMED: Final = _lacking(Lack.BOOT, "boot-untimed", "Its boot was never ti
 BOOT_CHANGED: Final = _lacking(
     Lack.BOOT, "boot-changed", "Its boot was timed before a change of its {settings:listed}."
 )
+BOOT_ELSEWHERE: Final = _lacking(
+    Lack.BOOT, "boot-elsewhere", "Its boot was timed on storage {storage}, which isn't the one that it boots from."
+)
 BOOT_EXPIRED: Final = _lacking(Lack.BOOT, "boot-expired", "The time of its boot no longer counts. {details}")
 RESTART_UNTIMED: Final = _lacking(
     Lack.BOOT, "restart-untimed", "Its copy can't reach {needs:listed}, so only a restart proves it."
@@ -404,6 +407,12 @@ NO_AGENT: Final = GapCode(
 )
 RESTORE_NOT_ALLOWED: Final = GapCode(
     "restore-not-allowed", _UNPROVABLE, "The inventory allows no restore.", "Add the block `backup.restore`."
+)
+COPY_ON_OTHER_STORAGE: Final = GapCode(
+    "copy-on-other-storage",
+    _UNPROVABLE,
+    "It boots from {storage}, but the inventory sends its copy to {onto}, which may be faster.",
+    "If {storage} takes new disks, remove `backup.restore.storage`, so that each copy goes to its guest's storage.",
 )
 TIER_WITHOUT_BACKUP: Final = GapCode(
     "tier-without-backup", _UNPROVABLE, "Guests of tier {tier} need no backup.", "Add that tier to `backup.tiers`."

@@ -17,6 +17,7 @@ from pytest_pveha.acceptance.proving.nodes import Nodes
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.inventory import grants
 from pytest_pveha.terms import words
+from pytest_pveha.terms.boot_settings import BOOT_STORAGE
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import GUEST_TRIALS, NETWORK_TRIALS, never_crashes
@@ -178,7 +179,7 @@ class BootTiming:
     def _may_need_a_backup(self) -> bool:
         """Whether its newest backup may have other hardware. The copy of such a backup passes, but times no boot."""
         if self.guest.boot_timed_in is not None:
-            return bool(self.guest.changed_since_boot)
+            return any(name != BOOT_STORAGE for name in self.guest.changed_since_boot)
         if self.guest.answer is None or not self.guest.answer.forecast.outlook.settings:
             return False
         return self._was_restored

@@ -28,6 +28,7 @@ from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.history.present_site import HaGuest
+from pytest_pveha.terms.boot_settings import BOOT_STORAGE, boot_storage
 from pytest_pveha.terms.come_back import ONLY_AGENT, WOULD_MISS_RTO
 from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.fault_kinds import OF_A_FAILOVER
@@ -200,6 +201,8 @@ class Guest:
     # --- 4. it is still the guest that was measured
 
     def _changed_since(self, forecast: GuestRecovery) -> ProofGap | None:
+        if self.boot_timed_in and self.changed_since_boot == [BOOT_STORAGE]:
+            return gaps.BOOT_ELSEWHERE(storage=boot_storage(self.boot_timed_in.entry.times.boots[self.sid].settings))
         if self.changed_since_boot:
             return gaps.BOOT_CHANGED(settings=self.changed_since_boot)
         if untried := self.site.untried(forecast):

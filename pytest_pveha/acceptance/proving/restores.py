@@ -7,6 +7,7 @@ from pytest_pveha.acceptance.proving.gaps import ProofGap
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.terms import left_out, refusals
+from pytest_pveha.terms.boot_settings import boot_storage, is_other_storage
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.verdicts import Outcome
@@ -35,7 +36,7 @@ def restorable(site: Evidence) -> list[str]:
 
 
 def why_not_restored(site: Evidence, sid: str, guest: HaGuest) -> ProofGap | None:
-    """Return why no run can restore the guest and see its copy boot; None if one can."""
+    """Return why no run can restore the guest and time its copy's boot; None if one can."""
     backup = site.inventory.model.backup
     entry = site.inventory.model.guest(sid)
     if backup is None or backup.restore is None:
@@ -52,6 +53,10 @@ def why_not_restored(site: Evidence, sid: str, guest: HaGuest) -> ProofGap | Non
     for finding in site.findings(NO_BACKUP):
         if finding.subject == sid:
             return gaps.NO_BACKUP.because_of(finding)
+    forecast = site.answers[sid].forecast if sid in site.answers else None
+    outlook = guest.outlook or (forecast.outlook if forecast else None)
+    if outlook is not None and is_other_storage(backup.restore.storage, outlook.settings):
+        return gaps.COPY_ON_OTHER_STORAGE(storage=boot_storage(outlook.settings), onto=backup.restore.storage)
     found = obstacle_of_restore(site, sid)
     return gaps.RESTORE_RULED_OUT.because_of(found) if found else None
 

@@ -15,6 +15,7 @@ from pytest_pveha.handles.ceph import Ceph, shell
 from pytest_pveha.handles.ceph.api import has_none
 from pytest_pveha.handles.cluster import next_id
 from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.handles.guests.guest_devices import boot_disk
 from pytest_pveha.handles.storage.on_nodes import storages_on_nodes
 from pytest_pveha.handles.storage.replication import Replication
 from pytest_pveha.handles.storage.storages import PBS, SERVED, Defined, Storages
@@ -115,7 +116,15 @@ def backup(source: Source, draft: Draft) -> None:
         if storage.type == PBS:
             draft.lack("backup", line=_server(Storages(source.api).backups(storage.name).storage(source.deadline())))
         if (onto := _for_copies(source)) is not None:
-            restores_onto(source, draft, onto)
+            restores_onto(source, draft, None if _need_own_storages(source, onto) else onto)
+
+
+def _need_own_storages(source: Source, onto: Defined) -> bool:
+    """Return whether an HA guest boots from another storage than ``onto``, and each one's can take its copy."""
+    disks = [boot_disk(source.hardware[sid].config) for sid in source.tested() if sid in source.hardware]
+    names = {disk.storage for disk in disks if disk}
+    all_allocate = all(name in source.storages and source.storages[name].allocates for name in names)
+    return all_allocate and bool(names - {onto.name})
 
 
 def _max_age(source: Source, draft: Draft) -> None:
@@ -139,10 +148,11 @@ def free_range(source: Source, least: int, count: int, besides: Collection[int] 
     return [first, first + count - 1]
 
 
-def restores_onto(source: Source, draft: Draft, onto: Defined) -> None:
-    """Describe restores to that storage."""
+def restores_onto(source: Source, draft: Draft, onto: Defined | None) -> None:
+    """Describe restores to that storage, or else to each guest's own."""
     draft.put("backup", "restore", "ids", value=free_range(source, 9000, COPIES), guess="free numbers")
-    draft.put("backup", "restore", "storage", value=onto.name, guess="it takes disks like those of HA guests")
+    if onto is not None:
+        draft.put("backup", "restore", "storage", value=onto.name, guess="it takes disks like those of HA guests")
     draft.note("objectives", line="restores are only timed; to promise a limit, add a line such as `restore_rto: 4 h`")
 
 

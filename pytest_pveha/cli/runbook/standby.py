@@ -68,7 +68,7 @@ def _command(takeover: Takeover, step: TakeoverStep, number: int) -> str:
     if number != guest.vmid:  # the backups of the guest that has its number may be on the same storage
         search += sorted(addresses(step.settings))[:1]
     backup = f'"$({join(search)})"'
-    onto = f"--storage {quote(takeover.terms.storage)}"
+    onto = f"--storage {quote(takeover.onto)}"
     commands = [f"qmrestore {backup} {number} {onto}" if guest.is_vm else f"pct restore {number} {backup} {onto}"]
     commands += [f"qm set {number} --{key} {EMPTY_DRIVE}" for key in takeover.missing_images(step.sid, step.node)]
     if not ties(step.settings):  # a guest that names devices or folders of the first site isn't started

@@ -1,6 +1,6 @@
 """The guests' newest backups, on whichever storage they are."""
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Literal
@@ -8,7 +8,9 @@ from typing import Literal
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.backup.backups import Backup, Backups, Contents, unseen
+from pytest_pveha.handles.guests.guest_devices import boot_disk
 from pytest_pveha.handles.site import Site
+from pytest_pveha.inventory.storage import Restore
 from pytest_pveha.passes import in_parallel, once_per_plan
 from pytest_pveha.terms.grouping import grouped
 
@@ -185,8 +187,16 @@ def backups_with(site: Site, sid: str) -> Backups:
     return site.backups if newest is None else site.storages.backups(newest.storage)
 
 
-def stated_size(site: Site, sid: str) -> int | None:
-    """Return the inventory's ``data_size`` of the guest, if the storage for copies is thin; otherwise None.
+def storage_for_copy(restore: Restore, config: Mapping[str, str]) -> str:
+    """Return the storage for the copy of a guest with that configuration; empty if it boots from none."""
+    if restore.storage is not None:
+        return restore.storage
+    disk = boot_disk(config)
+    return disk.storage if disk else ""
+
+
+def stated_size(site: Site, sid: str, onto: str) -> int | None:
+    """Return the inventory's ``data_size`` of the guest, if the storage ``onto`` is thin; otherwise None.
 
     LVM allocates whole volumes. ZFS reserves them unless the storage is sparse, and a folder may preallocate its files
     (pve-storage 9.1.7: LVMPlugin.pm, ZFSPoolPlugin.pm, Plugin.pm).
@@ -194,7 +204,7 @@ def stated_size(site: Site, sid: str) -> int | None:
     restore = site.backups.block.restore if site.backups is not None else None
     if restore is None or not (size := restore.of(sid).data_size):
         return None
-    storage = site.storages.backups(restore.storage).storage()
+    storage = site.storages.backups(onto).storage()
     match storage.get("type"):
         case "lvmthin" | "rbd":
             return size

@@ -84,6 +84,9 @@ class Takeover:
         """The inventory's block ``standby``."""
         self.terms = site.backups.block.restore
         """The inventory's block ``backup.restore``: where and how guests are restored."""
+        assert self.terms.storage is not None
+        self.onto = self.terms.storage
+        """The storage that guests are restored to."""
         self._default = site.backups.block.storage
         """The storage with the backups of the guests that name none of their own."""
         self._once = Needs(site).once
@@ -164,9 +167,9 @@ class Takeover:
         saved = self.saved(sid)
         backup = saved.usable[0]
         # the inventory states the size, which counts on a thin storage
-        if data_size := stated_size(self.site, sid):
+        if data_size := stated_size(self.site, sid, self.onto):
             return data_size
-        takes_whole_volumes = self.storage(self.terms.storage).type == LVM
+        takes_whole_volumes = self.storage(self.onto).type == LVM
         if GuestId.of(sid).is_container and not (takes_whole_volumes or backup.is_file):
             return backup.size
         return max(backup.size, sum(new_volumes(saved.contents.settings, saved.contents.saved)))
@@ -176,7 +179,7 @@ class Takeover:
         return self._once(self._usage, node)
 
     def _usage(self, node: str) -> StorageUsage:
-        name = self.terms.storage
+        name = self.onto
         return self.site.storages.backups(name).room(name, node)
 
     def free_space(self, node: str) -> int:
@@ -204,7 +207,7 @@ class Takeover:
         """Yield each thing that the guest in the backup needs and wouldn't find on ``node``, such as a bridge."""
         site = self.site
         needed = hardware(self.saved(sid).contents.settings)
-        target_storage = self.storage(self.terms.storage)
+        target_storage = self.storage(self.onto)
         is_vm = GuestId.of(sid).is_vm
         if not (target_storage.on(node) and ("images" if is_vm else "rootdir") in target_storage.content):
             yield f"storage {target_storage.name} for the disks of {'VMs' if is_vm else 'containers'}"

@@ -25,7 +25,7 @@ from pytest_pveha.scenario.target_needs import ha_guests
 from pytest_pveha.staging.moves.first_arp import shows_its_boot
 from pytest_pveha.staging.moves.liveness import learn
 from pytest_pveha.terms import left_out
-from pytest_pveha.terms.boot_settings import changed_settings
+from pytest_pveha.terms.boot_settings import BOOT_STORAGE, boot_storage, changed_settings
 from pytest_pveha.terms.come_back import PROCESS_ONLY
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
@@ -51,6 +51,12 @@ BACKUP_OUTDATED = define(
     "backup-has-other-hardware",
     "its newest backup can't time its boot, because it lacks a change of its {settings}",
     "Apply or revert what `qm pending {vmid}` lists as pending, and back the VM up before the run",
+    "unknown",
+)
+COPY_ELSEWHERE = define(
+    "copy-on-other-storage",
+    "its copy can't time its boot, because it is restored to {onto}, and the guest boots from {storage}",
+    "Remove backup.restore.storage if {storage} takes new disks, so that its copy goes there. Or let it restart once",
     "unknown",
 )
 BOOT_UNSEEN = define(
@@ -222,8 +228,11 @@ def _vms(
             yield guest.id, why
         elif hardware := cluster.hardware(guest.id):
             in_backup = known.hardware_in_backup(restores[guest.id])
-            changed_since_backup = changed_settings(in_backup, boot_settings(hardware.config))
-            if changed_since_backup:
+            present = boot_settings(hardware.config)
+            changed_since_backup = changed_settings(in_backup, present)
+            if BOOT_STORAGE in changed_since_backup:
+                yield guest.id, COPY_ELSEWHERE(guest.id, onto=boot_storage(in_backup), storage=boot_storage(present))
+            elif changed_since_backup:
                 vmid = GuestId.of(guest.id).number
                 yield guest.id, BACKUP_OUTDATED(guest.id, settings=listed(changed_since_backup), vmid=vmid)
 

@@ -7,9 +7,11 @@ from math import ceil
 from typing import NamedTuple
 
 from pytest_pveha.faults.fault import Effect
+from pytest_pveha.handles.guests.guest_devices import boot_settings
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.failover.evacuation import Allowance, Evacuation
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.evacuations import NO_ROOM, NOT_GRANTED, Evacuations
@@ -22,6 +24,7 @@ from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.staging.moves.first_arp import shows_its_boot
 from pytest_pveha.staging.moves.liveness import learn
+from pytest_pveha.terms.boot_settings import is_other_storage
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.guest_id import GuestId
@@ -94,6 +97,7 @@ class Offers:
         backup = self.inventory.model.backup
         if backup and backup.restore:  # no copy reaches the machines that these need
             restored -= {sid for sid, guest in backup.restore.guests.items() if guest.needs}
+            restored -= self._booting_elsewhere(restored, backup.restore.storage)
             slowly_restored &= restored
         untimed_vms = {guest.id for guest in self.inventory.model.ha_guests if GuestId.of(guest.id).is_vm}
         untimed_vms -= (restored - slowly_restored) | self.inventory.may_restart | self.inventory.asked_for.keep_running
@@ -107,6 +111,16 @@ class Offers:
             for sid in self._responding(evacuation):
                 restarts.offers.append(self._restart_offer(node, sid, saves_time=sid in slowly_restored))
         return restarts
+
+    def _booting_elsewhere(self, sids: Iterable[str], storage: str | None) -> set[str]:
+        """Return the guests whose boot a copy on that storage doesn't time."""
+        state = ClusterState.of_pass(self.observer.site)
+        elsewhere = set()
+        for sid in sids:
+            hardware = state.hardware(sid) if storage else None
+            if hardware and is_other_storage(storage, boot_settings(hardware.config)):
+                elsewhere.add(sid)
+        return elsewhere
 
     def _restart_offer(self, node: str, sid: str, *, saves_time: bool) -> Offer:
         """Return the offer to restart the VM as it leaves the node. With ``saves_time``, it replaces a long restore."""

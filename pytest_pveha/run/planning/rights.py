@@ -17,7 +17,8 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.backups import backups_with
+from pytest_pveha.observe.site_facts.backups import backups_with, storage_for_copy
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.renewals import require_lasting_token
 from pytest_pveha.readiness.backups import protected
 from pytest_pveha.run.planning.answer import PreflightAnswer, answer_to
@@ -173,7 +174,11 @@ def _restores(observer: Observer, backups: Backups) -> Answer:
             raise SiteError(f"the backup of {guest.sid} is encrypted, and {node} has no key to read its configuration")
         settings = backups.settings(newest, node)
         agent_privilege = AGENT_USED if guest.canary or restore.runs_programs(guest.sid) else AGENT_ASKED
-        if why := not_restorable(site, settings, copy_id, restore.storage, agent_privilege, [node]):
+        hardware = None if restore.storage else ClusterState.of_pass(site).hardware(guest.sid)
+        onto = storage_for_copy(restore, hardware.config if hardware else settings)
+        if not onto:
+            continue  # the dry run of its restore reports that
+        if why := not_restorable(site, settings, copy_id, onto, agent_privilege, [node]):
             refused.setdefault(why, []).append(guest.sid)
         count += 1
     if refused:

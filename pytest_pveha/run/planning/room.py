@@ -1,6 +1,7 @@
 """Ask whether the site has room for a run: for the guests of an emptied node, and for a restored copy."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 from pytest_pveha.errors import SiteError
@@ -11,7 +12,9 @@ from pytest_pveha.faults.safety.objections.backups import NEARFULL, NO_ROOM_FOR_
 from pytest_pveha.handles.backup.isolation import configured_memory, new_volumes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.inventory.storage import Restore
 from pytest_pveha.observe.failover.memory import free_memory
+from pytest_pveha.observe.site_facts.backups import storage_for_copy
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.passes import one_pass
@@ -24,7 +27,7 @@ from pytest_pveha.run.read_only import unrecorded_observer, visited
 from pytest_pveha.run.selection.copy_groups import FIXTURE
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.copy_groups.restore_speed import AT_ONCE
-from pytest_pveha.scenario.footprint import loses_a_node
+from pytest_pveha.scenario.footprint import Risk, loses_a_node
 from pytest_pveha.scenario.takeover_steps import takeover_steps
 from pytest_pveha.staging.provision.layout import OwnGuest
 from pytest_pveha.staging.provision.ownership import LISTING
@@ -70,9 +73,12 @@ def _obstacles(inventory: InventoryFile, site: Site, own: Sequence[OwnGuest]) ->
 
 
 def ask_copies(inventory: InventoryFile, site: Site) -> Iterator[PreflightAnswer]:
-    """Yield an answer if the storage for restored copies is inactive or nearly full on every node."""
+    """Yield an answer if the inventory's storage for copies is inactive or nearly full on every node.
+
+    Without one, the dry run of each restore asks about its guest's storage.
+    """
     block = site.backups.block.restore if site.backups is not None else None
-    if block is None or GuestRestored not in granted_faults(inventory):
+    if block is None or block.storage is None or GuestRestored not in granted_faults(inventory):
         return
     nodes = [block.node] if block.node else site.nodes.names
     shares = []
@@ -124,23 +130,39 @@ def restores_without_room(
 def room_for_groups(inventory: InventoryFile, site: Site, tests: Sequence[SuiteTest]) -> list[str]:
     """Return what the approver must know about restored copies that run together."""
     groups = dict.fromkeys(test.group for test in tests if len(test.group) > 1)
+    restore = site.backups.block.restore if site.backups is not None else None
     lines = []
-    if groups and site.backups is not None and (restore := site.backups.block.restore) is not None:
+    if restore is not None and restore.storage is None:
+        lines += _own_storages(site, restore, tests)
+    if groups and restore is not None:
+        onto = f"storage {restore.storage}" if restore.storage else "these storages"
         try:
             configs = [_configs(site, group) for group in groups]
         except SiteError as error:
-            return [f"We can't tell how much memory and space the copies take: {error}."]
+            return [*lines, f"We can't tell how much memory and space the copies take: {error}."]
         memory = max(sum(map(configured_memory, group)) for group in configs)
         size = max(sum(sum(new_volumes(config, config)) for config in group) for group in configs)
         lines.append(
             f"Up to {max(map(len, groups))} restored copies boot at once, with {gib(memory)} of free memory and "
-            f"{gib(size)} of storage {restore.storage}. If they don't fit, they boot in turns, and some are restored "
+            f"{gib(size)} of {onto}. If they don't fit, they boot in turns, and some are restored "
             f"twice. Up to {AT_ONCE} restores run at a time, and may slow the guests on their storage and node."
         )
     restored = {test.footprint.guest for test in tests if FIXTURE in test.fixtures}
     if inventory.may_group_copies and any(sid not in inventory.own_ids for sid in restored):
         lines.append("If a copy needs other guests, their copies join it. That adds about 10 min.")
     return lines
+
+
+def _own_storages(site: Site, restore: Restore, tests: Sequence[SuiteTest]) -> list[str]:
+    """Return the sentence that announces the storages which the inventory doesn't name; none without a restore."""
+    restores = [test for test in tests if test.footprint.risk is Risk.RESTORE]
+    if not restores:
+        return []
+    storages = set()
+    with suppress(SiteError):
+        storages = {storage_for_copy(restore, config) for config in _configs(site, restores)} - {""}
+    names = f" ({', '.join(sorted(storages))})" if storages else ""
+    return [f"Each copy goes to its guest's boot storage{names}, unless it would fill that to {NEARFULL:.0%}."]
 
 
 def _configs(site: Site, group: Sequence[SuiteTest]) -> list[Mapping[str, str]]:
@@ -164,7 +186,7 @@ def room_for_drill(inventory: InventoryFile, site: Site) -> list[str]:
         lines.append(
             f"If the consent grants {ClosedNetwork.family}, {len(together)} of {len(site.standby.guests)} guests run "
             f"together on temporary bridges of {together[0].node}. They take up to {gib(memory)} of memory, and up to "
-            f"{gib(size)} of storage {takeover.terms.storage}. No restore fills that beyond {NEARFULL:.0%}, and the "
+            f"{gib(size)} of storage {takeover.onto}. No restore fills that beyond {NEARFULL:.0%}, and the "
             "standby's own guests keep their memory."
         )
     may_connect = grants(inventory, fault=ClosedNetwork.family)

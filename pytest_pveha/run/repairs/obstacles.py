@@ -25,6 +25,7 @@ from pytest_pveha.run.evacuations import MOVES_UNKNOWN, MUST_NOT_STOP, NO_ROOM, 
 from pytest_pveha.run.repairs.drives import DriveRepairs
 from pytest_pveha.run.repairs.memory import Arrivals, Failover, memory_to_free
 from pytest_pveha.staging.provision.layout import OwnGuest, lay_out
+from pytest_pveha.terms.boot_settings import boot_storage
 from pytest_pveha.terms.come_back import MAY_LACK_MEMORY
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
@@ -84,7 +85,10 @@ class Obstacles:
     def with_room_for_copy(self, guest: HaGuest) -> HaGuest:
         nodes = self._nodes_for_copy(guest.node)
         memory = max((self._memory_for_copies[node] for node in nodes), default=0)
-        space = max((self._space_for_copies.get(node, 0) for node in nodes), default=0)
+        restore = self.site.backups.block.restore if self.site.backups else None
+        own_storage = boot_storage(guest.outlook.settings if guest.outlook else None)
+        storage = (restore and restore.storage) or own_storage
+        space = max((self._space_for_copies.get((node, storage), 0) for node in nodes), default=0)
         return replace(guest, memory_for_copy=memory, space_for_copy=space)
 
     def _nodes_for_copy(self, home: str) -> Sequence[str]:
@@ -101,14 +105,14 @@ class Obstacles:
         return room
 
     @cached_property
-    def _space_for_copies(self) -> dict[str, int]:
+    def _space_for_copies(self) -> dict[tuple[str, str], int]:
+        """Node and storage → the bytes that copies may take there."""
         site = self.site
         space = {}
-        restore = site.backups.block.restore if site.backups else None
         for node in site.nodes.names:
-            state = restore and site.storages.found(node, site.clock.deadline(PATIENT)).get(restore.storage)
-            if state and state.active:
-                space[node] = round(backups.NEARFULL * state.total) - state.used
+            for name, state in site.storages.found(node, site.clock.deadline(PATIENT)).items():
+                if state.active:
+                    space[node, name] = round(backups.NEARFULL * state.total) - state.used
         return space
 
     # --- repairs

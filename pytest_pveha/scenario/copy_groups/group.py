@@ -162,7 +162,7 @@ class _Group:
     def _takes_room(self, choice: Choice, *, is_first: bool) -> bool:
         """Reserve the copy's memory and space, if it fits. The safety check alone decides about the first."""
         if self._room is None or is_first:
-            self._room = Room(self._observer.site, choice.node, choice.terms.storage)
+            self._room = Room(self._observer.site, choice.node, choice.storage)
         elif not self._room.fits(choice, self._followers):
             return False
         self._room.reserve(choice)

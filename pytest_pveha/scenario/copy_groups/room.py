@@ -3,7 +3,6 @@
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import cached_property
 from typing import Final, NamedTuple
 
 from pytest_pveha.errors import SiteError
@@ -14,6 +13,7 @@ from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.backups import storage_for_copy
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.passes import one_pass
 from pytest_pveha.terms.guest_id import GuestId
@@ -30,17 +30,27 @@ class Room:
         self._site = site
         self.node = node
         self._reserved: dict[str, Choice] = {}
-        self._memory = self._space = 0.0
+        self._memory = 0.0
+        self._space: dict[str, float] = {}
+        self._space_on(storage)
         with suppress(SiteError):  # then no further copy fits
-            usage = site.storages.backups(storage).room(storage, node)
             self._memory = free_memory(site.memory()).get(node, 0)
-            self._space = NEARFULL * usage.total - usage.used
+
+    def _space_on(self, storage: str) -> float:
+        """Return the bytes that the storage had left before its first copy; none if it doesn't tell."""
+        if storage not in self._space:
+            self._space[storage] = 0.0
+            with suppress(SiteError):
+                usage = self._site.storages.backups(storage).room(storage, self.node)
+                self._space[storage] = NEARFULL * usage.total - usage.used
+        return self._space[storage]
 
     def fits(self, choice: Choice, followers: int) -> bool:
         """Return whether the copy fits, and leaves a little memory for each of so many further copies."""
-        size = sum(copy.size(self._site) for copy in (*self._reserved.values(), choice))
+        copies = (*self._reserved.values(), choice)
+        size = sum(copy.size(self._site) for copy in copies if copy.storage == choice.storage)
         has_memory = choice.memory + followers * _STEP <= self._memory_left
-        return choice.node == self.node and has_memory and size < self._space
+        return choice.node == self.node and has_memory and size < self._space_on(choice.storage)
 
     def shrunk(self, choice: Choice, followers: int) -> Choice:
         """Return the choice with an equal part of the memory that is left, if it would leave its followers none."""
@@ -98,7 +108,7 @@ def node_for(observer: Observer, guests: Sequence[Guest], on_recovery_node: Coll
 
         def merit(node: str) -> _Merit:
             count = sum(node in nodes for nodes in allowed.values())
-            return _Merit(count, places.own_space[node], node not in homes, free.get(node, 0))
+            return _Merit(count, places.own_space(node), node not in homes, free.get(node, 0))
 
         if candidates := sorted(set[str]().union(*allowed.values())):
             node = max(candidates, key=merit)
@@ -112,22 +122,37 @@ class _Places:
         self._site = observer.site
         self._on_recovery_node = on_recovery_node
         self.state = ClusterState.of_pass(observer.site)
+        self._space_by_storage: dict[str, dict[str, int]] = {}
 
     def of(self, sid: str) -> set[str]:
-        """Return the nodes that have the storage for copies, and on which HA may run the guest."""
+        """Return the nodes that have the storage for the guest's copy, and on which HA may run the guest."""
         if sid not in self.state.running:
             return set()
+        storage = self._storage_of(sid)
+        if not storage:
+            return set()
+        if storage not in self._space_by_storage:
+            self._space_by_storage[storage] = self._space_on(storage)
+        nodes = self._space_by_storage[storage].keys()
         if sid in self._on_recovery_node:
-            return self.own_space.keys() & recovery_nodes(self._observer, self.state, sid)[:1]
-        return self.own_space.keys() & self.state.ha.candidates.get(sid, self.own_space)
+            return nodes & recovery_nodes(self._observer, self.state, sid)[:1]
+        return nodes & self.state.ha.candidates.get(sid, nodes)
 
-    @cached_property
-    def own_space(self) -> dict[str, int]:
+    def own_space(self, node: str) -> int:
+        """Return the free bytes of the node's local storages, for the guests that ``of`` was asked about."""
+        return sum(space.get(node, 0) for space in self._space_by_storage.values())
+
+    def _storage_of(self, sid: str) -> str:
+        assert self._site.backups is not None
+        restore = self._site.backups.block.restore
+        assert restore is not None
+        hardware = None if restore.storage else self.state.hardware(sid)
+        return storage_for_copy(restore, hardware.config if hardware else {})
+
+    def _space_on(self, storage: str) -> dict[str, int]:
         """Each node that has the storages → its free bytes for copies; 0 if all nodes share these."""
         backups = self._site.backups
         assert backups is not None
-        assert backups.block.restore is not None
-        storage = backups.block.restore.storage
         space = {}
         is_local = storage in self.state.storages and not self.state.storages[storage].shared
         for node in set(self.state.online).intersection(self._site.nodes.names):

@@ -304,7 +304,8 @@ def described(site: Site, production: str) -> dict[str, Any]:
     if served := {name: {} for name, kind in kinds.items() if kind in SERVED}:
         inventory["storages"] = served
     if "backup" in inventory:
-        inventory["backup"] = {**inventory["backup"], "restore": {"ids": [9000, 9009], "storage": "local-lvm"}}
+        onto = {"storage": "local-lvm"} if "iscsi" in kinds.values() else {}  # a bare LUN takes no copy
+        inventory["backup"] = {**inventory["backup"], "restore": {"ids": [9000, 9009], **onto}}
         inventory["objectives"]["restore_rto"] = "1 h"
     return inventory
 

@@ -15,7 +15,7 @@ from tests.support.spared_site import crashes
 def test_three_nodes_with_thirty_guests(storage, links):
     """It takes at most 45 minutes, also with one corosync link, over which guests move one at a time."""
     site = ordinary_site(3, 30, storage, links)
-    site["backup"]["restore"] = {"ids": [9000, 9009], "storage": "local-lvm"}
+    site["backup"]["restore"] = {"ids": [9000, 9009]}
     with whole_run.place() as here:
         done = play(here, site, "--preset", "quick")
         print(done.output)

@@ -30,7 +30,7 @@ def inventory(regression: Regression, homes: dict[str, str] = HOMES, **more: obj
         "cluster": {"name": "updated"},
         "nodes": {"pve1": {}, "pve2": {}, "pve3": {}},
         "guests": [{"id": guest["id"], "tier": "gold"} for guest in guests],
-        "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "local-lvm"}},
+        "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009]}},
         "objectives": {"tiers": {"gold": {"rto": "6 min"}}, "restore_rto": "15 min", "settle": "5 min"},
         "simulator": simulator | regression.simulator | more,
         **SPARE,

@@ -20,7 +20,7 @@ def site(uuid):
         "cluster": {"name": "reused"},
         "nodes": {"pve1": {}, "pve2": {}, "pve3": {}},
         "guests": [{"id": guest["id"], "tier": "gold"} for guest in guests],
-        "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "local-lvm", "budget": "1 s"}},
+        "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "budget": "1 s"}},
         "production": "all",
         "objectives": {"tiers": {"gold": {"rto": "6 min"}}, "restore_rto": "15 min"},
         "simulator": {"guests": guests},

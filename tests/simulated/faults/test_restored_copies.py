@@ -69,12 +69,14 @@ def node_of(gate: PlayingGate, name: str) -> Node:
 class Lab:
     """A VM and a container with backups. Copies go to local-lvm of pve1. The token has the documented roles."""
 
-    def __init__(self, version: str = "9.1.9", node: str | None = "pve1", **backup: Any) -> None:
+    def __init__(
+        self, version: str = "9.1.9", node: str | None = "pve1", onto: str | None = "local-lvm", **backup: Any
+    ) -> None:
         self.world = small_site(guests=GUESTS, backup={"storage": "pbs1", **backup}, token_acl=ROLES, version=version)
         self.gate = PlayingGate(self.world)
         self.volumes = self.world.restores.volumes
         api = cast("PveApi", Api(self.world))
-        terms = Restore(ids=(9000, 9009), storage="local-lvm", node=node)
+        terms = Restore(ids=(9000, 9009), storage=onto, node=node)
         nodes = [node_of(self.gate, name) for name in self.world.nodes]
         backups = Backups(api, Backup(storage="pbs1", restore=terms))
         self.observer = observer_of(self.world, VM, CT, api=api, nodes=nodes, backups=backups)
@@ -358,10 +360,20 @@ def test_another_guests_backup_with_the_same_number_is_not_restored() -> None:
 
 @pytest.mark.parametrize(("volume", "changed"), [("disk-0", []), ("disk-1", ["boot volume"])])
 def test_a_backup_has_the_present_hardware_until_the_guest_boots_from_another_volume(volume: str, changed: Any) -> None:
-    lab = Lab()
+    lab = Lab(onto=None)
     lab.world.points.replace("guest_drives", lambda drives, guest: {"scsi0": drives["scsi0"].replace("disk-0", volume)})
     present = lab.observer.site.cluster.hardware(VM.sid, lab.world.guests[101].config_node).config
     assert changed_settings(dict(lab.plan().boot_settings), boot_settings(present)) == changed
+
+
+@pytest.mark.parametrize(("onto", "storage"), [(None, "shared"), ("local-lvm", "local-lvm")])
+def test_a_copy_goes_to_its_guests_storage_unless_the_inventory_names_one(onto: str | None, storage: str) -> None:
+    lab = Lab(onto=onto)
+    before = set(lab.volumes)
+    fault = lab.restore()
+    assert {volume.partition(":")[0] for volume in lab.volumes.keys() - before} == {storage}
+    fault.heal(lab.observer)
+    assert set(lab.volumes) == before
 
 
 def test_a_new_key_does_not_replace_the_lost_one() -> None:

@@ -289,7 +289,7 @@ def test_with_once_each_guest_crashes_once_although_nodes_are_lost_more_often(he
 
 @pytest.mark.slow
 def test_an_empty_cluster_proves_the_loss_of_quorum_and_a_restore(here: Place) -> None:
-    backup = {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "local-lvm"}}
+    backup = {"storage": "pbs1", "restore": {"ids": [9000, 9009]}}
     objectives = {"tiers": {"gold": {"rto": "6 min"}}, "restore_rto": "15 min"}
     blocks = SPARE | {"guests": [], "backup": backup, "objectives": objectives}
     outcome = whole_run.run(

@@ -54,13 +54,17 @@ def guest(sid, node="pve1", needs=None, gives_up=False, retry=2, **more):
     return {"id": sid, "node": node, "boot_seconds": 10, "services": services, **more}
 
 
-def restored(*guests, faults=None, never_touch=(), words=RESTORES, within="2 min", restore_rto=None, **simulator):
+def restored(
+    *guests, faults=None, never_touch=(), words=RESTORES, within="2 min", restore_rto=None, onto="shared", **simulator
+):
     """Return the run that restores these guests. An RTO of 3 minutes makes each hold a minute long."""
     blocks = {
         "guests": [{"id": one["id"], "tier": "gold"} for one in guests if one.get("ha", True)],
         "objectives": {"tiers": {"gold": {"rto": "3 min"}}},
-        "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "shared", "boot_within": within}},
+        "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "boot_within": within}},
     }
+    if onto:
+        blocks["backup"]["restore"]["storage"] = onto
     if restore_rto:
         blocks["objectives"]["restore_rto"] = restore_rto
     with whole_run.place() as here:
@@ -95,6 +99,20 @@ def test_the_copies_of_a_node_start_at_once_and_the_site_is_watched_once():
     assert [group["copies"] for group in groups(outcome).values()] == [3, 3, 3, 1]
     assert boots(outcome)["vm:101"]["high"] > 25 > boots(outcome)["vm:104"]["high"]
     assert sum(line.kind == "scene" for line in outcome.journal) == 2
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("onto", "storages", "timed"),
+    [(None, ["ssd", "hdd"], ["vm:101", "vm:102"]), ("ssd", ["ssd", "ssd"], ["vm:101"])],
+)
+def test_a_copy_times_a_boot_only_on_its_guests_storage(onto, storages, timed):
+    guests = [guest("vm:101", storage="ssd"), guest("vm:102", storage="hdd")]
+    outcome = restored(*guests, onto=onto, storages={"ssd": {"type": "nfs"}, "hdd": {"type": "nfs"}})
+    assert verdicts(outcome) == {"vm:101": "accepted", "vm:102": "accepted"}, outcome.output
+    assert [line.data["params"]["storage"] for line in outcome.journal if line.kind == "fault.plan"] == storages
+    assert [group["copies"] for group in groups(outcome).values()] == [2, 2]
+    assert [sid for sid, boot in boots(outcome).items() if boot] == timed
 
 
 @pytest.mark.slow

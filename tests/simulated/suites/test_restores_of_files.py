@@ -9,7 +9,7 @@ from tests.support import whole_run
 
 pytestmark = pytest.mark.usefixtures("file_in_process")
 
-RESTORE = {"ids": [9000, 9009], "storage": "local-lvm"}
+RESTORE = {"ids": [9000, 9009]}
 OBJECTIVES = {"tiers": {"gold": {"rto": "5 min"}, "silver": {"rto": "8 min"}}, "restore_rto": "15 min"}
 HIDDEN_ADDRESS = """
 from pytest_pveha.sim.defects import defect

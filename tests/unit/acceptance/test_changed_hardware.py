@@ -30,8 +30,8 @@ NEW = boot_settings(VM | {"cpu": "host"})
         (VM, {"ostype": "win11", "tpmstate0": DISK}, ["OS type", "TPM"]),
         (VM, {"scsihw": "pvscsi", "boot": "order=scsi1"}, ["boot disk", "boot volume", "disk controller"]),
         (VM, {"scsi0": "nas:vm-102-disk-2", "unused0": DISK}, ["boot volume"]),
-        (SIZED, {"scsi0": "ceph:vm-102-disk-0,size=3584M"}, ["boot volume's size"]),
-        (SIZED, {"scsi0": "files:102/vm-102-disk-1.qcow2,size=32G", "unused0": DISK}, []),
+        (SIZED, {"scsi0": "ceph:vm-102-disk-0,size=3584M"}, ["boot storage", "boot volume's size"]),
+        (SIZED, {"scsi0": "files:102/vm-102-disk-1.qcow2,size=32G", "unused0": DISK}, ["boot storage"]),
         (SIZED, {"scsi0": f"{DISK},size=1T", "scsi1": "nas:vm-102-disk-2"}, []),
         (CONTAINER, {"rootfs": "nas:vm-102-disk-1"}, ["boot volume"]),
         (VM, {"scsi0": f"{DISK},iothread=1", "net0": f"{NIC},queues=4"}, ["I/O thread", "multiqueue"]),
@@ -90,6 +90,32 @@ def test_new_hardware_reopens_the_guest_until_a_run_has_tried_it(lab: Lab) -> No
     assert due(lab, "pve1", restore, guests=web_now(settings=NEW)).only == [restore]
     turn(lab, "pve1", judged=answers(web={"settings": NEW}))
     assert open_(lab, guests=web_now(settings=NEW)) == {}
+
+
+@pytest.mark.parametrize(
+    ("boots_from", "onto", "lacking"),
+    [
+        ("nas", {}, {}),
+        ("nas", {"storage": "nas"}, {}),
+        ("hdd", {}, {"vm:102": State.MISSING}),
+        ("hdd", {"storage": "hdd"}, {"vm:102": State.MISSING}),
+    ],
+)
+def test_a_moved_boot_disk_needs_a_boot_on_its_new_storage(lab: Lab, spared, boots_from, onto, lacking) -> None:
+    lab.blocks["backup"] = BACKUP | {"restore": BACKUP["restore"] | onto}
+    turns(lab, **answers(web={"settings": OLD}))
+    now = boot_settings(VM | {"scsi0": f"{boots_from}:vm-102-disk-0"})
+    assert open_(lab, "web", guests=web_now(settings=now)) == lacking
+
+
+@pytest.mark.parametrize(
+    ("onto", "state"),
+    [({}, State.MISSING), ({"storage": "nas"}, State.MISSING), ({"storage": "ssd"}, State.UNPROVABLE)],
+)
+def test_no_restore_to_another_storage_is_due_for_a_boot(lab: Lab, spared, onto, state) -> None:
+    lab.blocks["backup"] = BACKUP | {"restore": BACKUP["restore"] | onto}
+    turns(lab, **answers(web={"settings": OLD, "boot": None, "in_time": "unknown", "result": "not shown"}))
+    assert open_(lab, guests=web_now(settings=OLD))["vm:102"] == state
 
 
 @pytest.mark.parametrize(("need", "lacking"), [("hardware", ["vm:102"]), ("network", [])])

@@ -29,7 +29,7 @@ QUICK = "pveha run lab.yml --preset quick"
 JOB = "pveha run lab.yml --preset acceptance --if-due"
 SEEN = {"hardware": "passed", "network": "passed", "storage": "passed"}
 UNTIMED = {"boot": None, "in_time": "unknown", "result": "not shown"}
-BACKUP = {"storage": "pbs", "restore": {"ids": [9000, 9009], "storage": "local-lvm"}}
+BACKUP = {"storage": "pbs", "restore": {"ids": [9000, 9009]}}
 CONSENT = {
     "destructive": True,
     "cluster": "lab",

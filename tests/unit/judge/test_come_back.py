@@ -30,6 +30,7 @@ from pytest_pveha.results.history.entry import HistoryEntry, entry
 from pytest_pveha.results.report import come_back
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
+from pytest_pveha.terms.boot_settings import BOOT_STORAGE, BOOT_VOLUME, changed_settings
 from pytest_pveha.terms.expectations import BOOTED, BOOTING, COPY_BOOTS, COPY_RUNS, copy_state, system_state
 from pytest_pveha.terms.verdicts import Outcome
 from tests.support.journal_builder import (
@@ -502,6 +503,20 @@ def test_a_backup_with_former_hardware_times_no_boot(saved: dict[str, str], time
     outlook = Entry("outlook", OutlookLine({DB: replace(GUEST, settings=NEW_CPU)}).to_json())
     entries = [outlook, *restore_of(DB, boot_settings=list(saved.items()))]
     assert [boot.settings for boot in measured(gather(chained(entries))).boots.values()] == timed
+
+
+@pytest.mark.parametrize(
+    ("onto", "is_named", "counts"),
+    [("hdd", True, True), ("ssd", True, False), ("spare", True, False), ("hdd", False, True), ("ssd", False, False)],
+)
+def test_a_copy_on_another_storage_times_no_boot(onto: str, is_named: bool, counts: bool) -> None:
+    """Before version 0.9, only the fault named that storage, and the copy's settings didn't."""
+    on_hdd = {BOOT_VOLUME: "hdd:disk-0"}
+    guests = {DB: replace(GUEST, settings=on_hdd), "vm:777": replace(GUEST, settings={BOOT_VOLUME: "ssd:disk-0"})}
+    saved = on_hdd | {BOOT_STORAGE: onto} if is_named else on_hdd
+    restore = restore_of(DB, storage=onto, boot_settings=list(saved.items()))
+    boot = measured(gather(chained([Entry("outlook", OutlookLine(guests).to_json()), *restore]))).boots.get(DB)
+    assert (boot is not None and not changed_settings(boot.settings, on_hdd)) == counts
 
 
 def test_a_copy_replaces_a_restart_with_former_hardware() -> None:

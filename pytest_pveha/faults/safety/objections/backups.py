@@ -65,8 +65,8 @@ FILL_UNKNOWN = objection(
 NO_SPACE = objection(
     "restore-no-space",
     "restoring {subject} would fill storage {storage} to {limit:.0%} or more",
-    "Make room there, or name another storage in backup.restore.storage. If the guest's disks are mostly empty and the "
-    "storage is thin, give the guest a `data_size` in backup.restore.guests",
+    "Make room there. If the guest's disks are mostly empty and the storage is thin, give the guest a `data_size` in "
+    "backup.restore.guests. Another storage in backup.restore.storage proves the restore, but no boot after a failover",
 )
 
 

@@ -10,7 +10,7 @@ RUNBOOK = "runbook.md"
 
 _BACKUP = {
     "storage": "pbs1",
-    "restore": {"ids": [9000, 9009], "storage": "local-lvm", "checksum_file": "/srv/fixed.bin"},
+    "restore": {"ids": [9000, 9009], "checksum_file": "/srv/fixed.bin"},
 }
 _ORGANISATION = {
     "runbook": RUNBOOK,

@@ -33,6 +33,15 @@ def test_restores_from_files_are_set_up(tmp_path: Path) -> None:
     assert model.objectives.restore_rto is None
 
 
+@pytest.mark.slow
+def test_guests_on_several_storages_get_no_storage_for_all_copies(tmp_path: Path) -> None:
+    storages = "storages: {ssd: {type: nfs}, hdd: {type: nfs}}"
+    guests = 'guests: [{id: "vm:101", storage: ssd}, {id: "ct:102", storage: hdd}]'
+    mixed = FILES.replace("{files: true}}", f"{{files: true}}, {storages}, {guests}}}")
+    with undescribed(tmp_path, mixed) as somebody:
+        assert load(described(somebody, "site.yml")[1]).model.backup.restore.storage is None
+
+
 def test_a_rehearsal_keeps_backups_apart_from_disks() -> None:
     """One storage may hold both on a real site, but not on a simulated one."""
     backup = {"storage": "nas", "restore": {"ids": [9000, 9099], "storage": "nas"}}

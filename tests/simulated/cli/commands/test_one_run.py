@@ -54,7 +54,7 @@ from pathlib import Path
 from pytest_pveha.sim.defects import defect
 
 def used_bytes(used, storage, node, total):
-    is_full = storage.name == "local-lvm" and not Path("room-was-made").exists()
+    is_full = storage.name == "shared" and not Path("room-was-made").exists()
     return total * 9 // 10 if is_full else used
 
 @defect("the storage for copies is full")

@@ -17,7 +17,7 @@ INVENTORY = {
     "cluster": {"name": "office"},
     "nodes": {"pve1": {}, "pve2": {}, "pve3": {}},
     "guests": [{"id": "vm:101", "name": "web", "tier": "gold"}],
-    "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "local-lvm"}},
+    "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009]}},
     "production": "all",
     "objectives": {"tiers": {"gold": {"rto": "6 min"}}, "restore_rto": "15 min"},
     "simulator": {"backup": {"speed": "1 GiB"}},
