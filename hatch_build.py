@@ -11,7 +11,7 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 class KeepCommit(BuildHookInterface):
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
         package = Path(self.root, "pytest_pveha")
-        build = runpy.run_path(str(package / "build.py"))
+        build = runpy.run_path(str(package / "base" / "build.py"))
         self._place = tempfile.TemporaryDirectory()
         if version != "editable":  # that one asks git when it runs
             file = Path(self._place.name, build["COMMIT"])

@@ -14,11 +14,11 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from pytest_pveha.clock import SECOND, Deadline
+from pytest_pveha.base.clock import SECOND, Deadline
+from pytest_pveha.base.passes import awaiting_answers
 from pytest_pveha.handles.sim_client.clock import _Participant
 from pytest_pveha.handles.wire.pve_api import PveApi
 from pytest_pveha.handles.wire.ssh import Ssh
-from pytest_pveha.passes import awaiting_answers
 
 LATENCY = float(os.environ.get("PVEHA_LATENCY", 0))
 COUNTED: Counter[str] = Counter()

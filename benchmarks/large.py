@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest_pveha
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from tests.support import whole_run
 from tests.support.lasting_site import SITE, lasting_site
 from tests.support.ordinary_site import site_to_accept

@@ -4,7 +4,7 @@ import re
 from collections import Counter
 from typing import NamedTuple
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.logbook.journal import read
 from tests.support.lasting_site import SITE, lasting_site

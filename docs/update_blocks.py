@@ -19,7 +19,7 @@ from pytest_pveha import api, cli, plugin
 from pytest_pveha.hooks import fixtures
 from pytest_pveha.inventory import FAULT_KINDS
 from pytest_pveha.logbook.kinds import KINDS
-from pytest_pveha.observe.logs.news import HEADLINES
+from pytest_pveha.observe.logs.bad_log_lines import HEADLINES
 from pytest_pveha.terms.signatures import return_annotation, signature
 
 ROOT = Path(__file__).parents[1]

@@ -15,7 +15,7 @@ from pydantic.fields import FieldInfo
 from pytest_pveha.inventory import Inventory
 from pytest_pveha.inventory.base import meaning
 from pytest_pveha.inventory.driver import Driver
-from pytest_pveha.inventory.findings import inner_type
+from pytest_pveha.inventory.validation_errors import inner_type
 from pytest_pveha.run.planning import catalogue
 
 REFERENCE = Path(__file__).parent / "reference"

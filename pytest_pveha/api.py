@@ -3,12 +3,11 @@
 The built-in suites import nothing else. docs/reference/api.md has the names that most tests need.
 """
 
-from pytest_pveha.clock import READ as READ
-from pytest_pveha.errors import PreflightRefused as PreflightRefused
-from pytest_pveha.errors import ProtocolError as ProtocolError
-from pytest_pveha.errors import SiteError as SiteError
-from pytest_pveha.errors import Unreachable as Unreachable
-from pytest_pveha.event import event as event
+from pytest_pveha.base.clock import READ as READ
+from pytest_pveha.base.errors import PreflightRefused as PreflightRefused
+from pytest_pveha.base.errors import ProtocolError as ProtocolError
+from pytest_pveha.base.errors import SiteError as SiteError
+from pytest_pveha.base.errors import Unreachable as Unreachable
 from pytest_pveha.faults.catalogue import Faults as Faults
 from pytest_pveha.faults.fault import Danger as Danger
 from pytest_pveha.faults.fault import DeadMan as DeadMan
@@ -35,6 +34,7 @@ from pytest_pveha.handles.node import Node as Node
 from pytest_pveha.handles.pdu import SECRET as SECRET
 from pytest_pveha.handles.pdu import FromNodes as FromNodes
 from pytest_pveha.handles.shell import quote as quote
+from pytest_pveha.hooks.event_decorator import event as event
 from pytest_pveha.inventory import SecretRef as SecretRef
 from pytest_pveha.inventory.values import Address as Address
 from pytest_pveha.inventory.values import Label as Label

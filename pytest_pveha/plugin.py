@@ -210,7 +210,7 @@ def _names_site(config: pytest.Config) -> bool:
 def _describes_site(path: Path) -> bool:
     """Return whether the file looks like an inventory of ours. Another plugin's ``--inventory`` has another format."""
     # not lazy: pytest reads every global of a plugin, and that would load it
-    from pytest_pveha.whole_files import read_whole, text_of
+    from pytest_pveha.base.whole_files import read_whole, text_of
 
     try:
         text = text_of(read_whole(path))

@@ -7,11 +7,11 @@ from pathlib import Path
 from pytest_pveha.acceptance.attestation import completeness
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.next_runs import NextCommands, steps
-from pytest_pveha.acceptance.open_run import open_run
 from pytest_pveha.acceptance.status import status_after
+from pytest_pveha.acceptance.unsealed_run import open_run
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import EvidenceError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.results.history.present_site import PresentSite
 from pytest_pveha.terms.completeness import Completeness, NextStep

@@ -9,9 +9,9 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Final
 
-from pytest_pveha.acceptance.stored import Json
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.whole_files import write_whole
+from pytest_pveha.acceptance.stored_ids_and_settings import Json
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.whole_files import write_whole
 
 _MARK: Final = ".job-ended"
 _LASTS: Final = timedelta(minutes=15)

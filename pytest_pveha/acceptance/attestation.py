@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from pytest_pveha.acceptance.boots import timed_in
 from pytest_pveha.acceptance.counting.expiry import is_loss
+from pytest_pveha.acceptance.known_boots import timed_in
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence

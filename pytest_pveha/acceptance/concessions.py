@@ -5,15 +5,15 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
-from pytest_pveha.acceptance.rows import Lowered, Relaxed, stamp
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
-from pytest_pveha.acceptance.stored import Json
+from pytest_pveha.acceptance.stored_ids_and_settings import Json
+from pytest_pveha.acceptance.stored_record import Lowered, Relaxed, stamp
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.objectives import as_json, tier_of_test_guest
 from pytest_pveha.judge.records import mapping
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.judge.stored_verdict import ChangedLevel
-from pytest_pveha.results.report import results
+from pytest_pveha.results.report import result_texts
 from pytest_pveha.terms import words
 from pytest_pveha.terms.found_guests import WITHOUT_HA, found_from_json
 from pytest_pveha.terms.pytest_ids import without_target
@@ -240,9 +240,8 @@ def _relaxed_claims(runs: Sequence[SourceRun]) -> Iterator[Relaxed]:
         claims = _claims_with_limits(run)
         for key, claim in claims.items():
             if key in previous and _is_relaxed(previous[key], claim):
-                name = (
-                    f"{results.measure_name(claim.measure)} of {claim.subject} in the test “{words.scenario(key.test)}”"
-                )
+                measure = result_texts.measure_name(claim.measure)
+                name = f"{measure} of {claim.subject} in the test “{words.scenario(key.test)}”"
                 yield Relaxed(name, previous[key].objective, claim.objective, claim.unit, **stamp(run))
         previous |= claims
 

@@ -8,7 +8,7 @@ from datetime import datetime
 from pytest_pveha.acceptance.changes import differences
 from pytest_pveha.acceptance.concessions import conceded, lowered, relaxed
 from pytest_pveha.acceptance.model import Status
-from pytest_pveha.acceptance.rows import Continuation, EarlierRecord
+from pytest_pveha.acceptance.stored_record import Continuation, EarlierRecord
 from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.lists import listed

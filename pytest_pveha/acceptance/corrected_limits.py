@@ -7,7 +7,7 @@ from math import inf
 from typing import Any, Final
 
 from pytest_pveha.acceptance.sealed_runs import SourceRun
-from pytest_pveha.acceptance.stored import Json
+from pytest_pveha.acceptance.stored_ids_and_settings import Json
 from pytest_pveha.inventory.objectives import tier_of_test_guest
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.judge.stored_tests import Claim
@@ -16,7 +16,7 @@ from pytest_pveha.judge.verdict import dump, judge
 from pytest_pveha.logbook.evidence.manifest import read_as_sealed
 from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.kinds import ClaimLine, OutlookLine
-from pytest_pveha.logbook.rules import RULES
+from pytest_pveha.logbook.rules_version import RULES
 from pytest_pveha.results.history.entry import entry
 from pytest_pveha.terms.pytest_ids import function_of
 from pytest_pveha.terms.verdicts import Outcome

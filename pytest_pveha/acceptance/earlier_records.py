@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from pytest_pveha.acceptance.concessions import conceded
-from pytest_pveha.acceptance.rows import AcceptedGap, EarlierRecord
-from pytest_pveha.errors import EvidenceError
+from pytest_pveha.acceptance.stored_record import AcceptedGap, EarlierRecord
+from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.logbook.evidence.manifest import (

@@ -12,8 +12,8 @@ from pytest_pveha.acceptance.model import Requirement
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import Lack
 from pytest_pveha.acceptance.proving.unfit_backups import PREFIX
-from pytest_pveha.acceptance.rows import AcceptedGap, EarlierRecord
 from pytest_pveha.acceptance.sealed_runs import SourceRun
+from pytest_pveha.acceptance.stored_record import AcceptedGap, EarlierRecord
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Kind, State

@@ -13,24 +13,24 @@ from typing import Final
 
 from pytest_pveha.acceptance.advice import next_steps
 from pytest_pveha.acceptance.after_a_job import says_the_same
-from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, SIMULATED, AcceptanceDocument, document
 from pytest_pveha.acceptance.earlier_records import newest_record, record_folders, why_not_continued
 from pytest_pveha.acceptance.inputs import INPUTS, RecordInputs, Writer
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.overview import list_site
 from pytest_pveha.acceptance.pdf import pdf, renderer
-from pytest_pveha.acceptance.rows import Record
+from pytest_pveha.acceptance.record_text import BEFORE_YOU_SIGN, SIMULATED, AcceptanceDocument, document
 from pytest_pveha.acceptance.status import read_archive, without_garbage_collection
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import EvidenceError, UsageError
+from pytest_pveha.acceptance.stored_record import Record
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import EvidenceError, UsageError
+from pytest_pveha.base.whole_files import write_whole
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.logbook.evidence.manifest import MANIFEST, RECORD, RECORDS, SIGNATURE, SOURCES, digest
 from pytest_pveha.results.history.present_site import PresentSite
 from pytest_pveha.results.history.runs import Tell
 from pytest_pveha.results.report.html import STYLE, style, templates
-from pytest_pveha.run.present import look
+from pytest_pveha.run.read_present_site import look
 from pytest_pveha.run.result_files import ResultFiles
-from pytest_pveha.whole_files import write_whole
 
 PAGE: Final = "acceptance.html"
 PDF: Final = "acceptance.pdf"

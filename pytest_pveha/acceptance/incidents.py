@@ -9,14 +9,14 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
 
-from pytest_pveha.acceptance.rows import GuestRestart, Incident
 from pytest_pveha.acceptance.sealed_runs import MissingRun, SourceRun
-from pytest_pveha.errors import EvidenceError
+from pytest_pveha.acceptance.stored_record import GuestRestart, Incident
+from pytest_pveha.base.errors import EvidenceError
+from pytest_pveha.base.whole_files import write_whole
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.evidence.manifest import INCIDENT, INCIDENTS, MANIFEST, check_sealed_files
 from pytest_pveha.logbook.evidence.verify import verify_run
 from pytest_pveha.results.overview.site import DeclaredSite
-from pytest_pveha.whole_files import write_whole
 
 _SAME: Final = 60.0
 """Seconds by which two analyses may differ about the beginning of one outage."""

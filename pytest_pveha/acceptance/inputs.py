@@ -11,21 +11,22 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
 
-from pytest_pveha import __version__, extensions
+from pytest_pveha import __version__
 from pytest_pveha.acceptance.continuation import continuation
 from pytest_pveha.acceptance.earlier_records import RECORD_NAME
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.record import combine
 from pytest_pveha.acceptance.requirements import evaluate
-from pytest_pveha.acceptance.rows import EarlierRecord, Record
 from pytest_pveha.acceptance.sealed_runs import MissingRun
 from pytest_pveha.acceptance.status import Archive, evidence_of
-from pytest_pveha.build import build
+from pytest_pveha.acceptance.stored_record import EarlierRecord, Record
+from pytest_pveha.base import extensions
+from pytest_pveha.base.build import build
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.inventory.facts import facts_of, from_facts
 from pytest_pveha.inventory.objectives import drills
+from pytest_pveha.inventory.sealed_facts import facts_of, from_facts
 from pytest_pveha.logbook.evidence.manifest import INCIDENTS
-from pytest_pveha.logbook.rules import RULES
+from pytest_pveha.logbook.rules_version import RULES
 from pytest_pveha.results.history.present_site import PresentSite
 from pytest_pveha.terms.completeness import NextStep
 

@@ -6,8 +6,8 @@ from datetime import date
 from typing import Final, Generic, TypeVar
 
 from pytest_pveha.acceptance.proving.gaps import FORESEEN, GapCode, ProofGap
-from pytest_pveha.acceptance.rows import AcceptedGap
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
+from pytest_pveha.acceptance.stored_record import AcceptedGap
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.terms import words

@@ -7,13 +7,13 @@ from typing import Final
 
 from pytest_pveha.acceptance.earlier_records import record_folders
 from pytest_pveha.acceptance.incidents import JournalSearch, adds_to, analyses_in, outage_row, read_incidents
-from pytest_pveha.acceptance.rows import Incident as OutageRow
-from pytest_pveha.acceptance.sources import read_sources
+from pytest_pveha.acceptance.source_runs import read_sources
+from pytest_pveha.acceptance.stored_record import Incident as OutageRow
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import PvehaError, SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import PvehaError, SiteError
 from pytest_pveha.handles.site import Site
-from pytest_pveha.incident import live, stored
+from pytest_pveha.incident import live_journals, stored_outages
 from pytest_pveha.incident.outages import Incident, PastOutage
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.evidence.manifest import INCIDENTS
@@ -65,10 +65,10 @@ def _search(site: Site, inventory: InventoryFile, past: History, files: ResultFi
     """Seal the real outages since then, and return how far that has settled them. Raises PvehaError."""
     if (cluster := site.cluster.membership().cluster) != inventory.model.cluster.name:
         raise SiteError(f"the nodes respond as cluster {cluster}")
-    result = live.of_cluster(site.cluster, site.nodes, site.clock, since)
+    result = live_journals.of_cluster(site.cluster, site.nodes, site.clock, since)
     result.outages = [outage for outage in result.outages if not outage.planned and not outage.by_test]
     if result.outages:
-        live.add_inventory(result, inventory, site, measured(past))
+        live_journals.add_inventory(result, inventory, site, measured(past))
         _seal_if_new(result, inventory, files)
     journals = result.journals
     if journals.missing:
@@ -89,9 +89,9 @@ def _seal_if_new(result: Incident, inventory: InventoryFile, files: ResultFiles)
     declared = DeclaredSite.by(inventory)
     runs, _ = read_sources(files.root, declared, (), every=False)
     known, _ = read_incidents(files.root, declared, runs)
-    found = [outage_row(outage, "", runs) for outage in stored.to_json(result)["outages"]]
+    found = [outage_row(outage, "", runs) for outage in stored_outages.to_json(result)["outages"]]
     if any(row.is_unplanned and adds_to(known, row) for row in found):
-        stored.keep(result, files)
+        stored_outages.keep(result, files)
 
 
 def news(reports: Path, site: Evidence) -> list[str]:
@@ -108,5 +108,5 @@ def news(reports: Path, site: Evidence) -> list[str]:
 
 
 def _in_words(outage: OutageRow, site_folder: Path) -> str:
-    sentences = (outage.headline, *outage.consequences, f"Read {site_folder / outage.folder}/{stored.PAGE}")
+    sentences = (outage.headline, *outage.consequences, f"Read {site_folder / outage.folder}/{stored_outages.PAGE}")
     return f"outage on {datetime.fromisoformat(outage.at):%Y-%m-%d at %H:%M} UTC: {' '.join(sentences)}"

@@ -33,7 +33,7 @@ from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.acceptance.whose_turn import due_tests
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal
-from pytest_pveha.inventory.people import Consent
+from pytest_pveha.inventory.responsibility import Consent
 from pytest_pveha.run.selection.preset import RESTORE_ALL
 from pytest_pveha.terms import purposes
 from pytest_pveha.terms.completeness import Kind, NextStep, State

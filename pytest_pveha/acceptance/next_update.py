@@ -4,8 +4,8 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Final
 
-from pytest_pveha.acceptance.boots import timed_in
 from pytest_pveha.acceptance.counting.expiry import is_loss
+from pytest_pveha.acceptance.known_boots import timed_in
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.node_turns import node_turns
 from pytest_pveha.acceptance.proving.guests import guests_of

@@ -6,19 +6,19 @@ from datetime import UTC, date, datetime, time, timedelta
 from pathlib import Path
 from typing import Final
 
-from pytest_pveha.acceptance.answer import owners_answer
 from pytest_pveha.acceptance.attestation import criteria
 from pytest_pveha.acceptance.model import Status
-from pytest_pveha.acceptance.open_run import open_run
+from pytest_pveha.acceptance.owners_answer import owners_answer
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.status import read_status
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import PvehaError
+from pytest_pveha.acceptance.unsealed_run import open_run
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import PvehaError
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.judge import naming
+from pytest_pveha.judge import display_names
 from pytest_pveha.results.overview.index import INDEX, known_sites, write_index
 from pytest_pveha.results.overview.site import AcceptanceState, DeclaredSite, DueFaults, OpenRun, RunSummary, SiteStatus
-from pytest_pveha.results.report.compared import since
+from pytest_pveha.results.report.comparison_text import since
 from pytest_pveha.results.report.files import environment_of
 from pytest_pveha.results.report.key_figures import figures
 from pytest_pveha.results.report.stored_run import StoredRun
@@ -122,7 +122,7 @@ def _due(status: Status) -> tuple[DueFaults, ...]:
         names.setdefault(key, []).append(words.clean(requirement.name))
     for waiver in in_force(site.inventory, site.today):
         end = _end_of(waiver.expires)
-        names.setdefault((end, "Its waiver expires."), []).append(words.clean(naming.name(waiver.test)))
+        names.setdefault((end, "Its waiver expires."), []).append(words.clean(display_names.name(waiver.test)))
     by_date = sorted(names, key=lambda date_and_reason: date_and_reason[0])
     return tuple(DueFaults(tuple(names[at, why]), at.isoformat(), words.clean(why)) for at, why in by_date)
 

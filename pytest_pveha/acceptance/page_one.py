@@ -5,14 +5,14 @@ from dataclasses import replace
 
 from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.model import READY
-from pytest_pveha.acceptance.rows import ClassicRow, ConsentRow, Incident, Record, ResultRow
-from pytest_pveha.judge import naming
+from pytest_pveha.acceptance.stored_record import ClassicRow, ConsentRow, Incident, Record, ResultRow
+from pytest_pveha.judge import display_names
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import GuestStops, Outage, Stall
-from pytest_pveha.results.report import come_back, results, scope, summary
+from pytest_pveha.results.report import come_back, result_texts, scope, summary
 from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
-from pytest_pveha.results.report.compared import day
+from pytest_pveha.results.report.comparison_text import day
 from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
 from pytest_pveha.terms.counts import counted
@@ -78,7 +78,7 @@ def _as_test(row: ResultRow) -> JudgedTest:
 
 
 def word(row: ResultRow) -> str:
-    return results.word_of(row.verdict, row.stale or row.caveat)
+    return result_texts.word_of(row.verdict, row.stale or row.caveat)
 
 
 def limit(value: float | None, unit: str) -> str:
@@ -92,8 +92,8 @@ def limit(value: float | None, unit: str) -> str:
     return f"{value:g} {unit}".removesuffix(" count")
 
 
-def _classic(record: Record, row: ClassicRow, names: GuestNames) -> results.ResultRow:
-    result = results.of_classic(row, record.completeness)
+def _classic(record: Record, row: ClassicRow, names: GuestNames) -> result_texts.ResultRow:
+    result = result_texts.of_classic(row, record.completeness)
     slower = words.named(slower_restore(row), names.guests, with_ids=False)
     return replace(result, note=words.joined(slower, result.note))
 
@@ -114,14 +114,14 @@ def _words_of_tests(record: Record) -> Iterator[str]:
     """
     progress = record.completeness
     tests = [(row.id, word(row)) for row in record.results]
-    tests += [(test, results.OPEN) for test in record.unfinished_tests]
+    tests += [(test, result_texts.OPEN) for test in record.unfinished_tests]
     for test, result_word in tests:
         if not is_test(test):
             continue
-        state = _state_of_its_classic(progress, record.scenario_of(test)) if result_word == results.OPEN else None
+        state = _state_of_its_classic(progress, record.scenario_of(test)) if result_word == result_texts.OPEN else None
         is_postponed = test in record.unfinished_tests and not progress.is_complete
         if state is State.EXCEPTED:
-            yield results.EXCEPTED
+            yield result_texts.EXCEPTED
         elif state is not State.PROVEN or is_postponed:
             yield result_word
 
@@ -231,14 +231,16 @@ def _named_history(record: Record) -> Iterator[str]:
     """Yield a line for each kind of past event that a signer should know, such as waivers. Each names two of them."""
     outages = [row for row in record.incidents if row.is_unplanned]
     named = {
-        "Earlier rejections": [naming.name(row.id) for row in record.earlier_rejections],
+        "Earlier rejections": [display_names.name(row.id) for row in record.earlier_rejections],
         "Relaxed objectives": [
             f"{row.objective} from {limit(row.old, row.unit)} to {limit(row.new, row.unit)}" for row in record.relaxed
         ],
-        "Waived tests": [naming.name(row.test) for row in record.waivers],
+        "Waived tests": [display_names.name(row.test) for row in record.waivers],
         "Unplanned outages": [_outage(row) for row in outages],
         "Changes since a test": [row.change for row in record.reconfigured],
-        "Own tests that were removed without a clear result": [naming.name(row.id) for row in record.removed_tests],
+        "Own tests that were removed without a clear result": [
+            display_names.name(row.id) for row in record.removed_tests
+        ],
     }
     for title, items in named.items():
         if items:

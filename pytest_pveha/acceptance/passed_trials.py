@@ -5,7 +5,7 @@ from contextlib import suppress
 from pytest_pveha.acceptance.proving_runs import BACKUP_TRIAL
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.errors import EvidenceError
+from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.logbook.journal import of_kind
 from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.logbook.later_heals import read_with_heals

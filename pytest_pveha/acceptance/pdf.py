@@ -17,7 +17,14 @@ from reportlab.lib.pagesizes import A4
 from reportlab.lib.styles import ParagraphStyle
 from reportlab.pdfbase import pdfmetrics, ttfonts
 
-from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, FACTS, RESULT, SIMULATED, AcceptanceDocument, RecordTable
+from pytest_pveha.acceptance.record_text import (
+    BEFORE_YOU_SIGN,
+    FACTS,
+    RESULT,
+    SIMULATED,
+    AcceptanceDocument,
+    RecordTable,
+)
 from pytest_pveha.results.report import badges, picture
 from pytest_pveha.results.report.summary import COVERS, NEXT, Summary
 from pytest_pveha.terms import words

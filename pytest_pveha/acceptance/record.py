@@ -4,24 +4,24 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from pytest_pveha import __version__
-from pytest_pveha.acceptance import rows, standby
-from pytest_pveha.acceptance.answer import owners_answer
+from pytest_pveha.acceptance import standby, stored_record
 from pytest_pveha.acceptance.attestation import completeness
 from pytest_pveha.acceptance.changes import differences
 from pytest_pveha.acceptance.concessions import lowered, relaxed
+from pytest_pveha.acceptance.fencing_and_runbook import questions
 from pytest_pveha.acceptance.model import Proof, Requirement, Status, worst_first
+from pytest_pveha.acceptance.owners_answer import owners_answer
 from pytest_pveha.acceptance.proving import cables
-from pytest_pveha.acceptance.questions import questions
-from pytest_pveha.acceptance.rows import Record, stamp
 from pytest_pveha.acceptance.scenario_rows import scenario_rows
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
-from pytest_pveha.acceptance.stored import Json
+from pytest_pveha.acceptance.stored_ids_and_settings import Json
+from pytest_pveha.acceptance.stored_record import Record, stamp
 from pytest_pveha.acceptance.warnings import warnings
 from pytest_pveha.acceptance.what_counts import ClassicResult, Evidence
 from pytest_pveha.judge.classic import CLASSICS, ClassicOutcome
 from pytest_pveha.judge.stored_tests import Claim
-from pytest_pveha.results.report.results import caveat, reservations
-from pytest_pveha.results.report.values import ClassicTest
+from pytest_pveha.results.report.result_texts import caveat, reservations
+from pytest_pveha.results.report.verdict_values import ClassicTest
 from pytest_pveha.terms import scenarios
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.verdicts import Outcome
@@ -80,12 +80,12 @@ def combine(status: Status) -> Record:
         lowered=lowered(runs, inventory),
         waivers=list(_waivers(site)),
         exceptions=status.exceptions,
-        never_tested=[rows.Untested(name, why) for name, why in tests.never.items()],
+        never_tested=[stored_record.Untested(name, why) for name, why in tests.never.items()],
         unfinished_tests=sorted(tests.never.keys() & tests.selected),
         never_proven=_never_proven(site),
         untried_cables=cables.untried(site),
         tried_cables=cables.tried(site),
-        left_out=[rows.LeftOut(test.id, test.outcome, test.explanation) for test in tests.left_out.values()],
+        left_out=[stored_record.LeftOut(test.id, test.outcome, test.explanation) for test in tests.left_out.values()],
         stalls=_of_verdicts("stalls", used),
         stops=_of_verdicts("stops", used),
         downtime=_of_verdicts("downtime", used),
@@ -94,7 +94,9 @@ def combine(status: Status) -> Record:
         reconfigured=_reconfigured(site),
         incidents=site.outages,
         runs=[_run(run) for run in runs],
-        unusable=[rows.UnusableRun(gap.name, gap.why, gap.verdict) for gap in (*site.gaps, *site.unusable_incidents)],
+        unusable=[
+            stored_record.UnusableRun(gap.name, gap.why, gap.verdict) for gap in (*site.gaps, *site.unusable_incidents)
+        ],
     )
 
 
@@ -113,10 +115,10 @@ def _versions_read_at(site: Evidence) -> str:
     return site.runs[-1].began.isoformat()
 
 
-def _waivers(site: Evidence) -> Iterator[rows.WaiverRow]:
+def _waivers(site: Evidence) -> Iterator[stored_record.WaiverRow]:
     for waiver in site.inventory.model.waivers:
         in_force = site.today <= waiver.expires
-        yield rows.WaiverRow(waiver.test, waiver.reason, waiver.owner, str(waiver.expires), in_force)
+        yield stored_record.WaiverRow(waiver.test, waiver.reason, waiver.owner, str(waiver.expires), in_force)
 
 
 def _used_runs(site: Evidence) -> list[SourceRun]:
@@ -125,16 +127,18 @@ def _used_runs(site: Evidence) -> list[SourceRun]:
     return [run for run in site.runs if run in used]
 
 
-def _tested_nodes(status: Status) -> Iterator[rows.NodeRow]:
+def _tested_nodes(status: Status) -> Iterator[stored_record.NodeRow]:
     """Yield each tested node with its newest run, why that no longer counts, and who has stood for it since."""
     for node in status.of(Kind.NODE):
         if run := status.evidence.last_test(node.id):
             is_stale = run.loss_of(node.id) is Outcome.ACCEPTED and node.state is not State.PROVEN
             older_times = list(_older_times(status.evidence, node.id))
-            yield rows.NodeRow(node.id, node.why if is_stale else "", node.software_by, older_times, **stamp(run))
+            yield stored_record.NodeRow(
+                node.id, node.why if is_stale else "", node.software_by, older_times, **stamp(run)
+            )
 
 
-def _older_times(site: Evidence, node: str) -> Iterator[rows.ProofRow]:
+def _older_times(site: Evidence, node: str) -> Iterator[stored_record.ProofRow]:
     """Yield the worst figure of the node's last turn in each classic test, if that passed and has gone stale."""
     on_node = [result for run in site.runs for result in run.results if node in result.targets]
     for classic in CLASSICS:
@@ -144,15 +148,15 @@ def _older_times(site: Evidence, node: str) -> Iterator[rows.ProofRow]:
             yield _proof_row(Kind.TEST, classic.id, worst_first(site, last_turn, classic.measures)[0])
 
 
-def _proofs(status: Status) -> Iterator[rows.ProofRow]:
+def _proofs(status: Status) -> Iterator[stored_record.ProofRow]:
     """Yield a row of acceptance.json for each proof of each requirement. A forecast's proof has no test result."""
     for requirement in status.requirements:
         for proof in requirement.proofs:
             yield _proof_row(requirement.kind, requirement.id, proof)
 
 
-def _proof_row(kind: Kind, requirement: str, proof: Proof) -> rows.ProofRow:
-    return rows.ProofRow(
+def _proof_row(kind: Kind, requirement: str, proof: Proof) -> stored_record.ProofRow:
+    return stored_record.ProofRow(
         kind=kind,
         requirement=requirement,
         test=proof.result.id if proof.result else None,
@@ -184,11 +188,13 @@ def _tickets(runs: list[SourceRun]) -> list[str]:
     return [ticket for ticket in dict.fromkeys(tickets) if ticket]
 
 
-def _consent(run: SourceRun) -> rows.ConsentRow:
+def _consent(run: SourceRun) -> stored_record.ConsentRow:
     consent = run.opened.consent
     if consent is None or not consent.granted_by:
-        return rows.ConsentRow(recorded=consent is not None, ticket=run.environment.get("ticket"), **stamp(run))
-    return rows.ConsentRow(
+        return stored_record.ConsentRow(
+            recorded=consent is not None, ticket=run.environment.get("ticket"), **stamp(run)
+        )
+    return stored_record.ConsentRow(
         recorded=True,
         granted_by=consent.granted_by,
         ticket=consent.change_ticket,
@@ -199,7 +205,7 @@ def _consent(run: SourceRun) -> rows.ConsentRow:
     )
 
 
-def _classic(status: Status, result: ClassicResult) -> rows.ClassicRow:
+def _classic(status: Status, result: ClassicResult) -> stored_record.ClassicRow:
     """Return the row of a classic test. If it has passed, that shows its worst figure on any node.
 
     ``verdict`` is the test's own outcome. ``shown`` is the one that readers see, which may be stale or "in part".
@@ -216,13 +222,13 @@ def _classic(status: Status, result: ClassicResult) -> rows.ClassicRow:
             note = requirement.why
     row = vars(replace(ClassicTest.of(judged), verdict=result.outcome, shown=shown, note=note))
     if source is None:
-        return rows.ClassicRow(**row, test_guests=False, checked="")
+        return stored_record.ClassicRow(**row, test_guests=False, checked="")
     checked = " ".join(source.test.content_checks[:1])
-    shown_row = rows.ClassicRow(**row, test_guests=source.on_test_guests, checked=checked, **stamp(source.run))
+    shown_row = stored_record.ClassicRow(**row, test_guests=source.on_test_guests, checked=checked, **stamp(source.run))
     return _with_backups(status.evidence, shown_row, result) if judged.classic.id == "restore" else shown_row
 
 
-def _with_backups(site: Evidence, row: rows.ClassicRow, result: ClassicResult) -> rows.ClassicRow:
+def _with_backups(site: Evidence, row: stored_record.ClassicRow, result: ClassicResult) -> stored_record.ClassicRow:
     """Return the restore's row with the oldest backup, and with a slower restore that a renewal didn't repeat."""
     restores = [stale for stale in site.stale if stale.scenario == scenarios.RESTORE and not site.why_old(stale.run)]
     slowest = _greatest("restore_time", [stale for stale in restores if stale.targets <= site.runs[-1].production])
@@ -251,7 +257,7 @@ def _with_worst_figure(result: ClassicResult, requirement: Requirement) -> tuple
     return judged, source
 
 
-def _come_back(status: Status) -> rows.Forecasts | None:
+def _come_back(status: Status) -> stored_record.Forecasts | None:
     """Return the newest forecasts. A good one whose guest isn't proven is withdrawn, with the reason."""
     site = status.evidence
     run = next((run for run in reversed(site.runs) if run.forecasts), None)
@@ -266,13 +272,13 @@ def _come_back(status: Status) -> rows.Forecasts | None:
             continue
         if sid in unproven and forecast.outcome in (Outcome.ACCEPTED, Outcome.IN_PART):
             forecast = replace(forecast, stale=unproven[sid].why)
-        guests.append(rows.GuestRow(forecast, answer.since.id))
-    return rows.Forecasts(run.stored["come_back"]["failovers"], guests, **stamp(run))
+        guests.append(stored_record.GuestRow(forecast, answer.since.id))
+    return stored_record.Forecasts(run.stored["come_back"]["failovers"], guests, **stamp(run))
 
 
-def _row(site: Evidence, result: Result) -> rows.ResultRow:
+def _row(site: Evidence, result: Result) -> stored_record.ResultRow:
     """Return a test's row in acceptance.json. One that met a dirty site before its fault is only inconclusive."""
-    return rows.ResultRow(
+    return stored_record.ResultRow(
         id=result.id,
         verdict=Outcome.INCONCLUSIVE if result.test.without_fault else result.outcome,
         reason=result.reason or "",
@@ -289,7 +295,7 @@ def _row(site: Evidence, result: Result) -> rows.ResultRow:
     )
 
 
-def _never_proven(site: Evidence) -> list[rows.UnprovenFault]:
+def _never_proven(site: Evidence) -> list[stored_record.UnprovenFault]:
     """Return each fault that a test can inject with the nodes or guests for which no run has proven it."""
     unproven: set[tuple[str, str]] = set()
     for run in site.runs:
@@ -301,7 +307,7 @@ def _never_proven(site: Evidence) -> list[rows.UnprovenFault]:
     for fault, subject in sorted(unproven):
         if subject in site.runs[-1].nodes or subject in site.runs[-1].production:
             faults.setdefault(fault, []).append(subject)
-    return [rows.UnprovenFault(fault, targets) for fault, targets in faults.items()]
+    return [stored_record.UnprovenFault(fault, targets) for fault, targets in faults.items()]
 
 
 def _of_verdicts(key: str, runs: list[SourceRun]) -> list[Json]:
@@ -312,19 +318,19 @@ def _of_verdicts(key: str, runs: list[SourceRun]) -> list[Json]:
     return all_rows
 
 
-def _reconfigured(site: Evidence) -> list[rows.ChangeRow]:
+def _reconfigured(site: Evidence) -> list[stored_record.ChangeRow]:
     """Return how the configuration changed after results that still count."""
     used = {result.run for result in site.fresh}
     changes: dict[str, SourceRun] = {}
     for run in site.runs:
         if run in used:
             changes |= dict.fromkeys(differences(run.state, site.state), run)
-    return [rows.ChangeRow(change, **stamp(run)) for change, run in changes.items()]
+    return [stored_record.ChangeRow(change, **stamp(run)) for change, run in changes.items()]
 
 
-def _run(run: SourceRun) -> rows.RunRow:
+def _run(run: SourceRun) -> stored_record.RunRow:
     """Return a run's row in acceptance.json, with its manifest's digest and the key that signed it, if any."""
-    return rows.RunRow(
+    return stored_record.RunRow(
         folder=run.folder,
         verdict=run.entry.past.verdict,
         watched=run.watched,

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Final, NamedTuple
 
-from pytest_pveha.acceptance.boots import had_boot, has_boot, timed_in
 from pytest_pveha.acceptance.exceptions import excepted
+from pytest_pveha.acceptance.known_boots import had_boot, has_boot, timed_in
 from pytest_pveha.acceptance.model import READY, Status
 from pytest_pveha.acceptance.node_turns import nodes_to_lose
 from pytest_pveha.acceptance.proving.gaps import NEED_DID_NOT_JOIN
@@ -24,7 +24,7 @@ from pytest_pveha.acceptance.proving_runs import (
 from pytest_pveha.acceptance.refusal_codes import CANNOT_BE_EMPTIED
 from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
-from pytest_pveha.acceptance.stored import same_id
+from pytest_pveha.acceptance.stored_ids_and_settings import same_id
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory import grants
 from pytest_pveha.judge.classic import CLASSICS

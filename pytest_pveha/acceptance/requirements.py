@@ -21,9 +21,9 @@ from pytest_pveha.acceptance.proving.nodes import Nodes
 from pytest_pveha.acceptance.proving.standby_guests import standby_guests
 from pytest_pveha.acceptance.proving.unfit_backups import open_restores, with_classic_held, with_its_parts
 from pytest_pveha.acceptance.proving.whole_site import other_tests, with_objections
-from pytest_pveha.acceptance.rows import AcceptedGap, EarlierRecord
+from pytest_pveha.acceptance.stored_record import AcceptedGap, EarlierRecord
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.results.history.present_site import PresentSite
 from pytest_pveha.terms import verdicts, words
 from pytest_pveha.terms.completeness import Kind, State

@@ -9,13 +9,13 @@ from functools import cached_property
 from typing import Final, NamedTuple
 
 from pytest_pveha.acceptance.model import Status, oldest
-from pytest_pveha.acceptance.rows import ScenarioRow, stamp
 from pytest_pveha.acceptance.scenario_table import SCENARIOS, Each, Need, Scenario
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
+from pytest_pveha.acceptance.stored_record import ScenarioRow, stamp
 from pytest_pveha.inventory.power import controls
-from pytest_pveha.judge import naming
+from pytest_pveha.judge import display_names
 from pytest_pveha.results.history.present_site import CheckAnswer
-from pytest_pveha.results.report.results import EXCEPTED, FAILED, OPEN, PROVEN, UNCLEAR, caveat
+from pytest_pveha.results.report.result_texts import EXCEPTED, FAILED, OPEN, PROVEN, UNCLEAR, caveat
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.left_out import RULED_OUT
@@ -275,4 +275,4 @@ class _Decider:
 
 def _about(result: Result) -> str:
     """Return the sentence that names a test, and why it wasn't accepted."""
-    return words.first_sentences(words.as_sentence(f"{naming.with_target(result.id)}: {result.reason}"), 200)
+    return words.first_sentences(words.as_sentence(f"{display_names.with_target(result.id)}: {result.reason}"), 200)

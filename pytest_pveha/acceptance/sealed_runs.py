@@ -1,4 +1,4 @@
-"""A sealed run and its results as values. ``sources.py`` reads them from their folders."""
+"""A sealed run and its results as values. ``source_runs.py`` reads them from their folders."""
 
 import builtins
 import re
@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from pytest_pveha.acceptance.changes import SiteState, Versions
-from pytest_pveha.acceptance.stored import FoundSite, Json, ListedTest, Setting, same_id, settings_of
+from pytest_pveha.acceptance.stored_ids_and_settings import FoundSite, Json, ListedTest, Setting, same_id, settings_of
 from pytest_pveha.judge import trials
 from pytest_pveha.judge.caveats import Caveat, caveats_of
 from pytest_pveha.judge.classic import lacks_its_fault

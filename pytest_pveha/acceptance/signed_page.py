@@ -6,8 +6,8 @@ from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.acceptance.page_one import how_to_sign
-from pytest_pveha.acceptance.rows import Record
-from pytest_pveha.results.report import results
+from pytest_pveha.acceptance.stored_record import Record
+from pytest_pveha.results.report import result_texts
 from pytest_pveha.results.report.summary import Summary, how_complete, still_open
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Kind, NextStep, State
@@ -60,11 +60,11 @@ def _sentences(text: str) -> tuple[str, ...]:
     return tuple(re.split(r"(?<=\.) ", text)) if text else ()
 
 
-def _test(row: results.ResultRow) -> results.ResultRow:
+def _test(row: result_texts.ResultRow) -> result_texts.ResultRow:
     """Return the row with a test's word, and without an objective that it has met."""
-    if row.word == results.PROVEN:
+    if row.word == result_texts.PROVEN:
         row = replace(row, objective="", claim=None)
-    return replace(row, word=results.for_a_test(row.word))
+    return replace(row, word=result_texts.for_a_test(row.word))
 
 
 def fit_on_page_one(steps: Sequence[NextStep]) -> bool:

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from pytest_pveha.acceptance.proving.standby_guests import newest_drill
-from pytest_pveha.acceptance.rows import Record, StandbyGuest, Takeovers, stamp
+from pytest_pveha.acceptance.stored_record import Record, StandbyGuest, Takeovers, stamp
 from pytest_pveha.acceptance.takeovers import GuestInDrill, guest_in_drill
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.stored_tests import Claim

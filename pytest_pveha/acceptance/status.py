@@ -15,10 +15,11 @@ from pytest_pveha.acceptance.earlier_records import newest_record
 from pytest_pveha.acceptance.incidents import JournalSearch, read_incidents
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.requirements import evaluate
-from pytest_pveha.acceptance.rows import Incident
 from pytest_pveha.acceptance.sealed_runs import MissingRun, SourceRun
-from pytest_pveha.acceptance.sources import gap_of_killed, read_run, read_sources
+from pytest_pveha.acceptance.source_runs import gap_of_killed, read_run, read_sources
+from pytest_pveha.acceptance.stored_record import Incident
 from pytest_pveha.acceptance.what_counts import Evidence
+from pytest_pveha.base.whole_files import write_whole
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.objectives import as_json
 from pytest_pveha.judge.stored_verdict import Verdict
@@ -30,7 +31,6 @@ from pytest_pveha.results.history.runs import Tell
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.run import run_list
 from pytest_pveha.terms.found_guests import found_from_json
-from pytest_pveha.whole_files import write_whole
 
 LAST_LOOK: Final = ".last-look.json"
 

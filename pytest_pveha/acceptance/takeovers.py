@@ -6,7 +6,7 @@ from typing import Final
 
 from pytest_pveha.acceptance.counting import reasons
 from pytest_pveha.acceptance.sealed_runs import Result
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.logbook.kinds import TakeoverTurn
 from pytest_pveha.terms.finding import Finding

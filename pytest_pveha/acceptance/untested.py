@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from pytest_pveha.acceptance.proving_runs import BACKUP_TRIAL
-from pytest_pveha.acceptance.rows import Record
+from pytest_pveha.acceptance.stored_record import Record
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Kind

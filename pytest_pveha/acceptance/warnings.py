@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from pytest_pveha.acceptance.questions import questions
-from pytest_pveha.acceptance.rows import WarningRow, stamp
+from pytest_pveha.acceptance.fencing_and_runbook import questions
 from pytest_pveha.acceptance.sealed_runs import Result
+from pytest_pveha.acceptance.stored_record import WarningRow, stamp
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.terms.verdicts import GATE
 

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from pytest_pveha.acceptance.boots import has_boot
+from pytest_pveha.acceptance.known_boots import has_boot
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.node_turns import node_turns
 from pytest_pveha.acceptance.proving_runs import (

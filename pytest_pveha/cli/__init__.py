@@ -15,6 +15,7 @@ from pathlib import Path
 from types import FrameType
 
 from pytest_pveha import __version__
+from pytest_pveha.base.errors import HealFailed, InventoryError, PvehaError, SiteBusy, SiteDirty, UsageError
 from pytest_pveha.cli.commands import (
     acceptance,
     answer,
@@ -50,7 +51,6 @@ from pytest_pveha.cli.commands import (
 )
 from pytest_pveha.cli.output import complain
 from pytest_pveha.cli.sites import inventories_of
-from pytest_pveha.errors import HealFailed, InventoryError, PvehaError, SiteBusy, SiteDirty, UsageError
 lazy from pytest_pveha.handles import transcript
 lazy from pytest_pveha.inventory import load
 lazy from pytest_pveha.logbook.unsealed import has_any_entry

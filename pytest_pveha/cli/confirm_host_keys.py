@@ -1,9 +1,9 @@
 """``pveha init`` logs in to no node before the user has confirmed its SSH host key."""
 
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.output import prose, say
 from pytest_pveha.cli.questions import confirm
-from pytest_pveha.errors import UsageError
 from pytest_pveha.handles.wire.first_contact import fingerprint_of
 
 

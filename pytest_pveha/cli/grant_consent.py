@@ -3,13 +3,13 @@
 import re
 from pathlib import Path
 
+from pytest_pveha.base.errors import InventoryError, UsageError
+from pytest_pveha.base.whole_files import encoding_of, rewrite
 from pytest_pveha.cli.output import say
 from pytest_pveha.cli.questions import ask, confirm
-from pytest_pveha.errors import InventoryError, UsageError
 from pytest_pveha.inventory import load
-from pytest_pveha.inventory.people import Consent
+from pytest_pveha.inventory.responsibility import Consent
 from pytest_pveha.run.planning.consent_block import approved
-from pytest_pveha.whole_files import encoding_of, rewrite
 
 _CONSENT_KEY = re.compile(r"""\ufeff?["']?consent["']?[ \t]*:""")
 _QUOTED_OR_COMMENT = re.compile(r""""(?:\\.|[^"\\])*"|(?<!\w)'(?:''|[^'])*'|(?<!\S)(?P<comment>#.*)""")

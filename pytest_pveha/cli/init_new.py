@@ -12,6 +12,8 @@ from typing import Any
 
 import paramiko
 
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import TokenRefused, UsageError
 from pytest_pveha.cli.confirm_host_keys import confirm_host_keys
 from pytest_pveha.cli.describe.access import KNOWN_HOSTS, SSH_PORT, Access
 from pytest_pveha.cli.describe.describe import Description, describe
@@ -19,23 +21,21 @@ from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.files import keep_out_of_git, record_of, record_text, write_new
 from pytest_pveha.cli.describe.forwards import Forwards
 from pytest_pveha.cli.describe.guest_blocks import as_rules
+from pytest_pveha.cli.describe.interview import ask_names, fill_in
 from pytest_pveha.cli.describe.node_addresses import CONTACT
-from pytest_pveha.cli.describe.people import ask_names, fill_in
 from pytest_pveha.cli.describe.power_control import choose_power
 from pytest_pveha.cli.describe.yaml_text import YamlText
 from pytest_pveha.cli.init_packages import MissingPackages
 from pytest_pveha.cli.output import instructions, prose, say
 from pytest_pveha.cli.questions import ask, ask_secret, confirm
 from pytest_pveha.cli.site_options import BMC, TOKEN, api_endpoint
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import TokenRefused, UsageError
 from pytest_pveha.handles.wire.first_contact import certificate
 from pytest_pveha.handles.wire.pve_api import may_be_secret
 from pytest_pveha.inventory import load
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.run.planning import token_roles
 from pytest_pveha.terms.counts import counted
-from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.pasteable_paths import shell_word
 
 _KEYS = ("id_ed25519", "id_ecdsa", "id_rsa")
 

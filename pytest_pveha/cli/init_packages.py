@@ -3,15 +3,15 @@
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import forget
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.network_blocks import has_ipmi_device
-from pytest_pveha.cli.describe.source import Source
+from pytest_pveha.cli.describe.site_access import Source
 from pytest_pveha.cli.output import instructions
 from pytest_pveha.cli.questions import ask
-from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.catalogue import FAULTS
 from pytest_pveha.handles.nodes.software import missing_programs
-from pytest_pveha.passes import forget
 from pytest_pveha.staging.provision import disk_image
 from pytest_pveha.terms.packages import CURL, IPMITOOL, PROGRAMS, Program, install_lines
 

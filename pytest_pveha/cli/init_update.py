@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli.confirm_host_keys import confirm_host_keys
 from pytest_pveha.cli.describe import describe
 from pytest_pveha.cli.describe.access import KNOWN_HOSTS, SSH_PORT, Access
@@ -15,7 +16,6 @@ from pytest_pveha.cli.describe.draft import Draft, by_id, value_at
 from pytest_pveha.cli.describe.files import data_of, record_of, record_text, recorded, updated
 from pytest_pveha.cli.describe.forwards import Forwards
 from pytest_pveha.cli.output import say, write_file
-from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.inventory.values import host_port
 

@@ -5,10 +5,10 @@ import sys
 from collections.abc import Iterable
 from pathlib import Path
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
+from pytest_pveha.base.whole_files import rewrite
 from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.terms.words import clean
-from pytest_pveha.whole_files import rewrite
 
 COLUMN = 12
 

@@ -4,7 +4,7 @@ import getpass
 import shutil
 import sys
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.terms.words import clean
 

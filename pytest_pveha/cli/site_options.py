@@ -2,7 +2,7 @@
 
 import argparse
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 lazy from pytest_pveha.inventory.values import host_port, jump_host
 
 TOKEN = "PVEHA_TOKEN_SECRET"

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from pytest_pveha.base.errors import InventoryError, UsageError
 from pytest_pveha.cli.output import complain
-from pytest_pveha.errors import InventoryError, UsageError
 lazy from pytest_pveha.inventory import InventoryFile, load
 
 UNUSABLE = 4

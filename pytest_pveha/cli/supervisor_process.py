@@ -11,12 +11,12 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from pytest_pveha import linux
 from pytest_pveha.acceptance.overview import list_site
-from pytest_pveha.errors import PvehaError
+from pytest_pveha.base import linux
+from pytest_pveha.base.errors import PvehaError
+from pytest_pveha.base.sealed_folders import is_sealed
 from pytest_pveha.run.after_crash import CrashedRuns
 from pytest_pveha.staging.healing.heal_all import heal_site
-from pytest_pveha.terms.sealed import is_sealed
 
 LINGERS = 10.0
 """Real seconds to wait for the end of a run that has closed its socket. Until it ends, it still holds the site."""

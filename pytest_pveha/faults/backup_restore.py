@@ -7,14 +7,15 @@ from dataclasses import dataclass, replace
 from functools import partial
 from math import inf
 
-from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import NotMet, ProtocolError, SiteError
+from pytest_pveha.base.clock import READ, SECOND
+from pytest_pveha.base.errors import NotMet, ProtocolError, SiteError
+from pytest_pveha.base.passes import is_planning, once_per_pass
 from pytest_pveha.faults.closed_network import ClosedNetwork
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Restoring, Undo
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.restore_allowed import not_restorable
 from pytest_pveha.faults.safety.objections.backups import NEARFULL
-from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED
+from pytest_pveha.faults.safety.objections.own_machine import AGENT_ASKED, AGENT_USED
 from pytest_pveha.faults.verbs import Faults, FaultScenario, dry_run, verb
 from pytest_pveha.handles.backup import job_exclusions, neighbour, restored_guests
 from pytest_pveha.handles.backup.backups import LOCKED, NOT_OWNER, WRONG_KEY, Backup, Backups, Contents, StorageUsage
@@ -25,7 +26,7 @@ from pytest_pveha.handles.cluster import next_id
 from pytest_pveha.handles.cluster.cluster import BackupJob
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.guests.guest_devices import boot_settings, hardware
-from pytest_pveha.handles.network import services
+from pytest_pveha.handles.network import used_servers
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage import shared_lvm
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, LVM
@@ -43,7 +44,6 @@ from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.free_numbers import places, vacant
 from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.observe.watchers.agents import lacks_agent
-from pytest_pveha.passes import is_planning, once_per_pass
 from pytest_pveha.terms.boot_settings import BOOT_STORAGE
 from pytest_pveha.terms.finding import Finding, carrying
 from pytest_pveha.terms.guest_id import GuestId
@@ -465,7 +465,7 @@ def copy_of(
         return made[-1]
 
     offer = Offer()
-    cards: services.Cards = {}
+    cards: used_servers.Cards = {}
     if run.site.standby is None and not is_planning():  # a standby can't ask the original
         offer = read_offer(run.observer, choice.guest.sid, choice.original.node)
         if choice.has_agent:
@@ -500,7 +500,7 @@ def _known_hosts(choice: Choice) -> set[str]:
     guest = choice.guest
     hosts = {probe.target for probe in (*guest.probes, *guest.slow_ports) if not probe.is_forwarded}
     hosts.update(host.address for host in guest.hosts)
-    return hosts | services.configured(choice.contents.settings)
+    return hosts | used_servers.configured(choice.contents.settings)
 
 
 def _connected(observer: Observer, copy: RestoredCopy, closed: ClosedNetwork, hosts: set[str]) -> RestoredCopy:
@@ -524,7 +524,7 @@ def _connected(observer: Observer, copy: RestoredCopy, closed: ClosedNetwork, ho
     return copy
 
 
-def _address_of(nic: str, cards: services.Cards, probed: Collection[str]) -> str:
+def _address_of(nic: str, cards: used_servers.Cards, probed: Collection[str]) -> str:
     """Return the IPv4 address that the original has on the NIC with this setting; empty if it hasn't told us.
 
     A floating address often has a network of its own, and a probe often asks the guest's own address.

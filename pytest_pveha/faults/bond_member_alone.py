@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 from typing import Final
 
-from pytest_pveha.clock import READ
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import READ
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.safety.dead_man import ACT, kept_of

@@ -4,8 +4,8 @@ from collections.abc import Collection
 from contextlib import ExitStack
 from dataclasses import dataclass
 
-from pytest_pveha.clock import READ
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import READ
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.verbs import Broken, Faults, dry_run, in_force, verb

@@ -6,7 +6,7 @@ from pkgutil import iter_modules
 from typing import Any
 
 from pytest_pveha import faults
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.faults.fault import FAULTS, Fault
 from pytest_pveha.faults.fixture import Faults
 from pytest_pveha.faults.shell_fault import TYPE_PREFIX, ShellFault

@@ -6,9 +6,9 @@ from functools import partial
 from ipaddress import ip_address, ip_network
 from itertools import product
 
-from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import SiteError
-from pytest_pveha.faults import rules
+from pytest_pveha.base.clock import READ, SECOND
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.faults import packet_filter
 from pytest_pveha.faults.fault import CephLoss, Danger, DeadMan, Effect, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.network import check_addresses, check_free, is_address, none_left, remove_rules
 from pytest_pveha.faults.prerequisites import Prerequisites
@@ -265,7 +265,7 @@ class CephNetworkCut(Fault):
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let every node remove its own rules, and the victim start its OSDs. A reboot does the same."""
-        script = rules.undo_script(self.tag)
+        script = packet_filter.undo_script(self.tag)
         victims_script = (*script, *(line for osd, weight in self.osds for line in _undo(osd, weight)))
         names = [name for name, _ in self.addresses]
         return DeadMan.on_every(*(Undo(name, victims_script if name == self.node else script) for name in names))
@@ -275,8 +275,8 @@ class CephNetworkCut(Fault):
         others = tuple(address for name, addresses in self.addresses if name != self.node for address in addresses)
         victim_addresses = dict(self.addresses)[self.node]
         for name, _ in self.addresses:
-            traffic = rules.TrafficFilter(others if name == self.node else victim_addresses)
-            rules.add(observer.site.nodes[name], self.tag, traffic, deadline=observer.site.clock.deadline(READ))
+            traffic = packet_filter.TrafficFilter(others if name == self.node else victim_addresses)
+            packet_filter.add(observer.site.nodes[name], self.tag, traffic, deadline=observer.site.clock.deadline(READ))
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the node answers no ping there; if it never did, whether Ceph calls one of its OSDs down."""

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 
-from pytest_pveha.clock import READ
-from pytest_pveha.errors import NoEffect, SiteError
+from pytest_pveha.base.clock import READ
+from pytest_pveha.base.errors import NoEffect, SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.safety.dead_man import ACT, kept_of

@@ -16,7 +16,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes.leftovers import TAG
 from pytest_pveha.handles.shell import ignoring_errors, quote
 from pytest_pveha.inventory import parse_duration
-from pytest_pveha.inventory.people import CLOSED_NETWORK
+from pytest_pveha.inventory.responsibility import CLOSED_NETWORK
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.packages import IP, SYSTEMD_RUN

@@ -6,10 +6,10 @@ it; see ``resets``.
 
 from dataclasses import dataclass
 
-from pytest_pveha.clock import READ, SECOND, Deadline
-from pytest_pveha.errors import RuledOut, SiteError, Unreachable
+from pytest_pveha.base.clock import READ, SECOND, Deadline
+from pytest_pveha.base.errors import RuledOut, SiteError, Unreachable
+from pytest_pveha.faults.expected_log_lines import BOOTS, CUT_OFF, FENCED, NODE_LOST, News
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Undo
-from pytest_pveha.faults.news import BOOTS, CUT_OFF, FENCED, NODE_LOST, News
 from pytest_pveha.faults.prerequisites import Prerequisites, at_its_bmc
 from pytest_pveha.faults.process import serves_logins
 from pytest_pveha.faults.resets import (

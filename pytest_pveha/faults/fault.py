@@ -8,15 +8,15 @@ from dataclasses import asdict, dataclass, field, replace
 from enum import Enum, IntEnum, auto
 from typing import Any, ClassVar, Final
 
-from pytest_pveha.extensions import is_named, package_of
-from pytest_pveha.faults.news import News
+from pytest_pveha.base.extensions import is_named, package_of
+from pytest_pveha.faults.expected_log_lines import News
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.handles.bmc import PowerOnly
 from pytest_pveha.handles.monitoring import Monitoring
 from pytest_pveha.handles.shell import ShellLine
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import FAULT_KINDS
-from pytest_pveha.inventory.people import Consent
+from pytest_pveha.inventory.responsibility import Consent
 from pytest_pveha.logbook.kinds import AboutFault, AlertTarget
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.observer import Observer

@@ -3,13 +3,13 @@
 from collections.abc import Hashable, Iterable
 from dataclasses import dataclass
 
-from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import RuledOut, SiteError
+from pytest_pveha.base.clock import READ, SECOND
+from pytest_pveha.base.errors import RuledOut, SiteError
+from pytest_pveha.faults.expected_log_lines import News
 from pytest_pveha.faults.fault import Danger, DeadMan, Effect, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.ha_requests import request
-from pytest_pveha.faults.news import News
 from pytest_pveha.faults.prerequisites import Prerequisites
-from pytest_pveha.faults.repairs import note_repair
+from pytest_pveha.faults.repair_notes import note_repair
 from pytest_pveha.faults.verbs import Broken, Faults, dry_run, in_force, verb
 from pytest_pveha.handles.cluster.ha_homes import failback_to_lift
 from pytest_pveha.handles.guests import guest_process

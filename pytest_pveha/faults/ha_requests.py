@@ -1,6 +1,6 @@
 """Ask HA to change a service's state, and record that, so that nobody else's change is confused with ours."""
 
-from pytest_pveha.clock import READ
+from pytest_pveha.base.clock import READ
 from pytest_pveha.logbook.kinds import Note
 from pytest_pveha.observe.observer import Observer
 

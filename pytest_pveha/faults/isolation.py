@@ -4,15 +4,15 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
-from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import HarmSeen, NoEffect, SiteError
-from pytest_pveha.faults import rules
+from pytest_pveha.base.clock import READ, SECOND
+from pytest_pveha.base.errors import HarmSeen, NoEffect, SiteError
+from pytest_pveha.faults import packet_filter
 from pytest_pveha.faults.crash import given_up, on_guard, reset_given_up
+from pytest_pveha.faults.expected_log_lines import ISOLATED
 from pytest_pveha.faults.fault import Danger, DeadMan, Effect, Fault, QuorumLoss, Reach, Undo
 from pytest_pveha.faults.network import check_addresses, check_device, check_free
-from pytest_pveha.faults.news import ISOLATED
+from pytest_pveha.faults.packet_filter import KNET
 from pytest_pveha.faults.prerequisites import Prerequisites
-from pytest_pveha.faults.rules import KNET
 from pytest_pveha.faults.safety.dead_man import ACT, kept_of
 from pytest_pveha.faults.safety.own_quorum import without_quorum
 from pytest_pveha.faults.verbs import Broken, Faults, FaultScenario, verb
@@ -101,8 +101,8 @@ class Isolation(Fault):
 
     def inject(self, observer: Observer) -> None:
         """Drop all traffic with the other nodes and the quorum device's port. On ``ring``, drop corosync's alone."""
-        traffic = [rules.TrafficFilter(self.addresses), rules.TrafficFilter(self.ring, KNET)]
-        traffic += [rules.TrafficFilter((self.device,), tcp=self.port)] if self.device else []
+        traffic = [packet_filter.TrafficFilter(self.addresses), packet_filter.TrafficFilter(self.ring, KNET)]
+        traffic += [packet_filter.TrafficFilter((self.device,), tcp=self.port)] if self.device else []
         _add_rules(observer, self.node, self.tag, *traffic)
 
     def took_effect(self, observer: Observer) -> Answer:
@@ -172,7 +172,7 @@ class QdeviceCut(Fault):
 
     def inject(self, observer: Observer) -> None:
         observer.site.cluster.shun(self.tag, frozenset({self.node}))  # the interlock needs the others' view of the vote
-        _add_rules(observer, self.node, self.tag, rules.TrafficFilter((self.host,), tcp=self.port))
+        _add_rules(observer, self.node, self.tag, packet_filter.TrafficFilter((self.host,), tcp=self.port))
 
     def took_effect(self, observer: Observer) -> Answer:
         if corosync.device_state(observer.site.nodes[self.node]) == "Connected":
@@ -206,16 +206,16 @@ def _unit(tag: str) -> str:
 
 def _dead_man(name: str, tag: str) -> DeadMan:
     """Let the node remove the unit and the rules. Its timer starts anew after a reset."""
-    script = (*gone_from_boots(_unit(tag)), *rules.undo_script(tag))
+    script = (*gone_from_boots(_unit(tag)), *packet_filter.undo_script(tag))
     return DeadMan.on_every(Undo(name, script, outlives_reboot=True))
 
 
-def _add_rules(observer: Observer, name: str, tag: str, *traffic: rules.TrafficFilter) -> None:
+def _add_rules(observer: Observer, name: str, tag: str, *traffic: packet_filter.TrafficFilter) -> None:
     """Make the node drop that traffic now, and after each boot while its dead-man is armed."""
     node = observer.site.nodes[name]
     deadline = observer.site.clock.deadline
     base_path = kept_of(tag)
-    adding = rules.add_script(node, tag, f"{base_path}.rules", *traffic, deadline=deadline(ACT))
+    adding = packet_filter.add_script(node, tag, f"{base_path}.rules", *traffic, deadline=deadline(ACT))
     script = "\n".join(("#!/bin/sh", only_while_armed(tag), *adding, ""))
     node.disk.write(f"{base_path}.boot", script, deadline(ACT))
     node.units.at_boots(_unit(tag), f"{base_path}.boot", deadline(ACT))
@@ -226,7 +226,7 @@ def _remove_rules(observer: Observer, name: str, tag: str) -> None:
     node = observer.site.nodes[name]
     deadline = observer.site.clock.deadline
     node.units.disarm(_unit(tag), deadline(ACT))  # first, because the watchdog may reset the node at any moment
-    rules.remove(node, tag, deadline(ACT))
+    packet_filter.remove(node, tag, deadline(ACT))
 
 
 def _rules_gone(observer: Observer, name: str, tag: str) -> Answer:
@@ -234,7 +234,7 @@ def _rules_gone(observer: Observer, name: str, tag: str) -> Answer:
     node = observer.site.nodes[name]
     if node.units.listed(f"{_unit(tag)}*"):
         return no(f"{name} still has the unit {_unit(tag)}")
-    if rules.exist(node, tag, observer.site.clock.deadline(READ)):
+    if packet_filter.exist(node, tag, observer.site.clock.deadline(READ)):
         return no(f"{name} still has rules called {tag}")
     return yes(f"{name} has no rules, and gets none at its next boot")
 

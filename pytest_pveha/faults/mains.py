@@ -3,14 +3,14 @@
 from contextlib import suppress
 from dataclasses import dataclass
 
-from pytest_pveha.errors import PartlyUndone, SiteError
+from pytest_pveha.base.errors import PartlyUndone, SiteError
+from pytest_pveha.faults.expected_log_lines import POWER_LOST
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
-from pytest_pveha.faults.news import POWER_LOST
 from pytest_pveha.faults.power import BMC, rescuers
 from pytest_pveha.faults.power_commands import TRIES, on_until_back, tried
 from pytest_pveha.faults.power_state import lacks_power, running_again
 from pytest_pveha.faults.prerequisites import Prerequisites, at_its_pdu
-from pytest_pveha.faults.repairs import note_repair
+from pytest_pveha.faults.repair_notes import note_repair
 from pytest_pveha.faults.verbs import Broken, Faults, dry_run, in_force, verb
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.pdu import Pdu

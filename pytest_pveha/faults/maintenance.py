@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Effect, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb

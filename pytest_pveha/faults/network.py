@@ -6,14 +6,14 @@ from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from typing import Any
 
-from pytest_pveha.clock import READ
-from pytest_pveha.errors import ProtocolError, SiteError
-from pytest_pveha.faults import rules
+from pytest_pveha.base.clock import READ
+from pytest_pveha.base.errors import ProtocolError, SiteError
+from pytest_pveha.faults import packet_filter
 from pytest_pveha.faults.crash import given_up_unless_restarting, on_guard, reset_given_up
+from pytest_pveha.faults.expected_log_lines import ISOLATED, LINK_LOST, News
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Effect, Fault, QuorumLoss, Reach, Undo
-from pytest_pveha.faults.news import ISOLATED, LINK_LOST, News
+from pytest_pveha.faults.packet_filter import KNET
 from pytest_pveha.faults.prerequisites import Prerequisites
-from pytest_pveha.faults.rules import KNET
 from pytest_pveha.faults.safety.dead_man import GRACE
 from pytest_pveha.faults.safety.own_quorum import without_quorum
 from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT, Broken, Faults, FaultScenario, dry_run, verb
@@ -120,7 +120,7 @@ class Partition(Fault):
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let every node remove its own rules. A node that resets loses its rules and its timer together."""
-        script = rules.undo_script(self.tag)
+        script = packet_filter.undo_script(self.tag)
         return DeadMan.on_every(*(Undo(name, script) for name in (*self.cut_off, *self.rest)))
 
     def inject(self, observer: Observer) -> None:
@@ -133,10 +133,12 @@ class Partition(Fault):
             deaf_nodes += self.rest
         for name in deaf_nodes:
             traffic = [self._traffic(name)]
-            traffic += [rules.TrafficFilter((self.device,), tcp=self.port)] if self.device else []
-            rules.add(observer.site.nodes[name], self.tag, *traffic, deadline=observer.site.clock.deadline(READ))
+            traffic += [packet_filter.TrafficFilter((self.device,), tcp=self.port)] if self.device else []
+            packet_filter.add(
+                observer.site.nodes[name], self.tag, *traffic, deadline=observer.site.clock.deadline(READ)
+            )
 
-    def _traffic(self, name: str) -> rules.TrafficFilter:
+    def _traffic(self, name: str) -> packet_filter.TrafficFilter:
         """Return the corosync traffic that this node drops: all from the other side of the cut.
 
         With ``apart``, the cut-off nodes drop each other too. They also drop the ``silent`` nodes, which an outer fault
@@ -147,7 +149,7 @@ class Partition(Fault):
         addresses = tuple(
             address for node, node_addresses in self.addresses if node in unheard - {name} for address in node_addresses
         )
-        return rules.TrafficFilter(addresses, KNET)
+        return packet_filter.TrafficFilter(addresses, KNET)
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether each node counts only its own side. For a short cut or a pair, check the links instead.
@@ -375,7 +377,7 @@ class Filtered(Fault):
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let each node remove its own rules."""
-        return DeadMan.on_every(*(Undo(name, rules.undo_script(self.tag)) for name in self.nodes))
+        return DeadMan.on_every(*(Undo(name, packet_filter.undo_script(self.tag)) for name in self.nodes))
 
     def heal(self, observer: Observer) -> None:
         remove_rules(observer, self.tag, self.nodes, ())
@@ -432,8 +434,8 @@ class LinkLoss(Filtered):
         """Make each node drop the others' packets to this link's UDP port: that of link 0 plus the link's number."""
         for name in self.nodes:
             others = tuple(address for node, address in self.addresses if node != name)
-            traffic = rules.TrafficFilter(others, (KNET[0] + self.link, KNET[0] + self.link))
-            rules.add(observer.site.nodes[name], self.tag, traffic, deadline=observer.site.clock.deadline(READ))
+            traffic = packet_filter.TrafficFilter(others, (KNET[0] + self.link, KNET[0] + self.link))
+            packet_filter.add(observer.site.nodes[name], self.tag, traffic, deadline=observer.site.clock.deadline(READ))
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether each node's corosync calls the link to every other node disconnected."""
@@ -491,9 +493,9 @@ class QdeviceLoss(Filtered):
         check_free(observer, self.tag, self.nodes)
 
     def inject(self, observer: Observer) -> None:
-        traffic = rules.TrafficFilter((self.host,), tcp=self.port)
+        traffic = packet_filter.TrafficFilter((self.host,), tcp=self.port)
         for name in self.nodes:
-            rules.add(observer.site.nodes[name], self.tag, traffic, deadline=observer.site.clock.deadline(READ))
+            packet_filter.add(observer.site.nodes[name], self.tag, traffic, deadline=observer.site.clock.deadline(READ))
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether every node's corosync-qdevice says that it isn't connected."""
@@ -586,7 +588,7 @@ def check_free(observer: Observer, tag: str, names: Iterable[str]) -> None:
     """Raise PreflightRefused if a node already has firewall rules of that tag, or its rules can't be read."""
     for name in names:
         try:
-            if rules.exist(observer.site.nodes[name], tag, observer.site.clock.deadline(READ)):
+            if packet_filter.exist(observer.site.nodes[name], tag, observer.site.clock.deadline(READ)):
                 raise refusal(LEFT_OVER, f"node {name} has rules called {tag} already; type `pveha heal`")
         except SiteError as error:
             is_missing = isinstance(error, ProtocolError) and error.status == NO_SUCH_TOOL
@@ -601,10 +603,10 @@ def remove_rules(observer: Observer, tag: str, lasting: Iterable[str], others: I
     rules, too; ``none_left`` checks that.
     """
     for name in lasting:
-        rules.remove(observer.site.nodes[name], tag, observer.site.clock.deadline(READ))
+        packet_filter.remove(observer.site.nodes[name], tag, observer.site.clock.deadline(READ))
     for name in others:
         with suppress(SiteError):
-            rules.remove(observer.site.nodes[name], tag, observer.site.clock.deadline(READ))
+            packet_filter.remove(observer.site.nodes[name], tag, observer.site.clock.deadline(READ))
 
 
 def none_left(observer: Observer, tag: str, lasting: tuple[str, ...], others: Iterable[str]) -> Answer:
@@ -615,7 +617,7 @@ def none_left(observer: Observer, tag: str, lasting: tuple[str, ...], others: It
     silent = []
     for name in (*lasting, *others):
         try:
-            if rules.exist(observer.site.nodes[name], tag, observer.site.clock.deadline(READ)):
+            if packet_filter.exist(observer.site.nodes[name], tag, observer.site.clock.deadline(READ)):
                 return no(f"{name} still has rules called {tag}")
         except SiteError as error:
             if name in lasting:

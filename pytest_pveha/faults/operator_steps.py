@@ -6,7 +6,7 @@ knows on any machine whether an operator may still act on it.
 
 from collections.abc import Callable
 
-from pytest_pveha.errors import CantTell, NotMet
+from pytest_pveha.base.errors import CantTell, NotMet
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.condition import Condition, wait_until

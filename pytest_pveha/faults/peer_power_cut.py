@@ -5,9 +5,9 @@ from dataclasses import dataclass
 
 import pytest
 
-from pytest_pveha.errors import NotMet, SiteError
+from pytest_pveha.base.errors import NotMet, SiteError
+from pytest_pveha.faults.expected_log_lines import POWER_LOST
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach
-from pytest_pveha.faults.news import POWER_LOST
 from pytest_pveha.faults.power import BMC, PowerCut
 from pytest_pveha.faults.power_commands import switch_off
 from pytest_pveha.faults.prerequisites import Prerequisites, at_its_bmc
@@ -17,7 +17,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.identity import compared, in_band
+from pytest_pveha.observe.site_facts.bmc_identity import compared, in_band
 from pytest_pveha.terms.packages import program_named
 from pytest_pveha.terms.refusals import POWER_CONTROL_UNCONFIRMED, POWER_CONTROL_UNUSABLE, installing, refusal
 

@@ -6,11 +6,11 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from pytest_pveha.errors import SiteError, WrongMachine
+from pytest_pveha.base.errors import SiteError, WrongMachine
+from pytest_pveha.faults.expected_log_lines import POWER_LOST
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
-from pytest_pveha.faults.means import POWER_CUT
-from pytest_pveha.faults.news import POWER_LOST
 from pytest_pveha.faults.power_commands import on_until_back, switch_off, switch_on_at_bmcs
+from pytest_pveha.faults.power_methods import POWER_CUT
 from pytest_pveha.faults.power_state import (
     LOOK,
     bmc_of,
@@ -29,8 +29,8 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory.power import means_of
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.identity import BMC as BMC
-from pytest_pveha.observe.site_facts.identity import own_bmc
+from pytest_pveha.observe.site_facts.bmc_identity import BMC as BMC
+from pytest_pveha.observe.site_facts.bmc_identity import own_bmc
 from pytest_pveha.observe.site_facts.reachable import responding
 from pytest_pveha.terms.refusals import POWER_CONTROL_UNCONFIRMED, POWER_CONTROL_UNUSABLE, refusal
 

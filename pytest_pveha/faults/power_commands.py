@@ -2,13 +2,13 @@
 
 from collections.abc import Callable, Mapping, Sequence
 
-from pytest_pveha.errors import SiteError, Unreachable
+from pytest_pveha.base.errors import SiteError, Unreachable
 from pytest_pveha.faults.power_state import LOOK, bmc_of, is_silent
 from pytest_pveha.handles.bmc import PowerOnly, is_busy
 from pytest_pveha.handles.shell import ShellLine, all_of, each_of, one_of, quote
-from pytest_pveha.observe.beside import ask_beside
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.identity import BMC
+from pytest_pveha.observe.site_facts.bmc_identity import BMC
+from pytest_pveha.observe.slow_devices import ask_beside
 
 Spellings = Sequence[tuple[str, ...]]
 """The variants of one command, such as with each cipher suite."""

@@ -9,16 +9,16 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError, Unreachable
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError, Unreachable
 from pytest_pveha.handles.bmc import Bmc, PowerOnly, PowerReading
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.beside import ask_beside
 from pytest_pveha.observe.life import answers
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.identity import BMC
+from pytest_pveha.observe.site_facts.bmc_identity import BMC
 from pytest_pveha.observe.site_facts.reachable import responding
+from pytest_pveha.observe.slow_devices import ask_beside
 
 PENDING = 120.0
 """Seconds for which a node must keep running until we trust that no "off" is pending. A hard off takes 1 to 6 s."""

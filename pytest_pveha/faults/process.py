@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.faults.expected_log_lines import CUT_OFF, FENCED, NODE_LOST, REJOINED, News
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Effect, Fault, Reach, Undo
-from pytest_pveha.faults.news import CUT_OFF, FENCED, NODE_LOST, REJOINED, News
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles.node import Node

@@ -2,10 +2,10 @@
 
 from dataclasses import dataclass
 
-from pytest_pveha.errors import HarmSeen, WrongMachine
+from pytest_pveha.base.errors import HarmSeen, WrongMachine
+from pytest_pveha.faults.expected_log_lines import POWER_LOST
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach
 from pytest_pveha.faults.mains import has_mains, note_bmc, switch_on, without_mains
-from pytest_pveha.faults.news import POWER_LOST
 from pytest_pveha.faults.operator_steps import owed, until_done
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.verbs import Broken, Faults, verb

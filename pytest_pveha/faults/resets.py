@@ -8,13 +8,13 @@ Each reset leaves a file on the other nodes, so that nobody resets the node agai
 
 from contextlib import suppress
 
-from pytest_pveha.clock import SECOND, Instant
-from pytest_pveha.errors import ProtocolError, RuledOut, SiteError, Unreachable
+from pytest_pveha.base.clock import SECOND, Instant
+from pytest_pveha.base.errors import ProtocolError, RuledOut, SiteError, Unreachable
 from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.faults.mains import outlets_on
 from pytest_pveha.faults.power_commands import MEMBERS, is_member, tried
 from pytest_pveha.faults.prerequisites import Switched, at_its_bmc
-from pytest_pveha.faults.repairs import note_repair
+from pytest_pveha.faults.repair_notes import note_repair
 from pytest_pveha.faults.safety.dead_man import ACT, firing_time, kept_of
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.node import UPTIME, Node
@@ -22,8 +22,8 @@ from pytest_pveha.handles.shell import all_of, each_of, into, one_of, quote
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.life import answers
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.bmc_identity import BMC, own_bmc
 from pytest_pveha.observe.site_facts.boots import boot_time
-from pytest_pveha.observe.site_facts.identity import BMC, own_bmc
 from pytest_pveha.terms.refusals import POWER_CONTROL_UNCONFIRMED, POWER_CONTROL_UNUSABLE, refusal
 
 OFF = 10.0

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable, Mapping
 
-from pytest_pveha.clock import READ
-from pytest_pveha.faults.safety.objections.ourselves import lacking
+from pytest_pveha.base.clock import READ
+from pytest_pveha.faults.safety.objections.own_machine import lacking
 from pytest_pveha.handles.backup import restore_rights
 from pytest_pveha.handles.site import Site
 from pytest_pveha.terms.guest_id import GuestId

@@ -7,9 +7,10 @@ from dataclasses import dataclass, replace
 from functools import partial
 from ipaddress import ip_address, ip_network
 
-from pytest_pveha.clock import READ, Instant
-from pytest_pveha.errors import PartlyUndone, SiteError
-from pytest_pveha.faults import rules
+from pytest_pveha.base.clock import READ, Instant
+from pytest_pveha.base.errors import PartlyUndone, SiteError
+from pytest_pveha.faults import packet_filter
+from pytest_pveha.faults.expected_log_lines import BOOTS, FENCED, ISOLATED, LINK_LOST, POWER_LOST, News
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, GuestLoss, QuorumLoss, Reach, Undo
 from pytest_pveha.faults.mains import (
     BMC_BOOTS,
@@ -28,12 +29,11 @@ from pytest_pveha.faults.network import (
     check_links,
     everybody,
 )
-from pytest_pveha.faults.news import BOOTS, FENCED, ISOLATED, LINK_LOST, POWER_LOST, News
+from pytest_pveha.faults.packet_filter import KNET
 from pytest_pveha.faults.power import BMC, TWICE, PowerCut, rescuers, send_off, why_not_off
 from pytest_pveha.faults.power_commands import Spellings, on_until_back, switch_off, switch_on_at_bmcs, tried
 from pytest_pveha.faults.power_state import bmc_of, is_silent, moment_of_loss, running_again, timing_the_loss
 from pytest_pveha.faults.prerequisites import Device, Prerequisites, Switched, at_its_bmc, at_its_pdu
-from pytest_pveha.faults.rules import KNET
 from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT, Broken, Faults, FaultScenario, dry_run, in_force, verb
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.cluster import corosync
@@ -44,10 +44,10 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.power import means_of
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.beside import ask_beside
 from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.reachable import responding
+from pytest_pveha.observe.slow_devices import ask_beside
 from pytest_pveha.terms.packages import PACKET_FILTER, SYSTEMD_RUN
 from pytest_pveha.terms.refusals import NO_SPARE_PATH, WRONG_TARGET, refusal
 
@@ -387,11 +387,13 @@ class RoomCut(Fault):
         for name in (*self.cut_off, *self.rest):
             other_room = set(self.rest if name in self.cut_off else self.cut_off)
             others = tuple(address for node, addresses in self.addresses if node in other_room for address in addresses)
-            traffic = [rules.TrafficFilter(others)]
+            traffic = [packet_filter.TrafficFilter(others)]
             if name in self.cut_off:
-                traffic += [rules.TrafficFilter((self.device,), tcp=self.port)] if self.device else []
-                traffic += [rules.TrafficFilter(self.mons, tcp=port) for port in MON_PORTS] if self.mons else []
-            rules.add(observer.site.nodes[name], self.tag, *traffic, deadline=observer.site.clock.deadline(READ))
+                traffic += [packet_filter.TrafficFilter((self.device,), tcp=self.port)] if self.device else []
+                traffic += [packet_filter.TrafficFilter(self.mons, tcp=port) for port in MON_PORTS] if self.mons else []
+            packet_filter.add(
+                observer.site.nodes[name], self.tag, *traffic, deadline=observer.site.clock.deadline(READ)
+            )
 
     def took_effect(self, observer: Observer) -> Answer:
         return self._cut.took_effect(observer)
@@ -508,21 +510,21 @@ class SwitchLoss(Filtered):
     def inject(self, observer: Observer) -> None:
         for name in self.nodes:
             deadline = observer.site.clock.deadline(READ)
-            rules.add(observer.site.nodes[name], self.tag, *self._traffic(name), deadline=deadline)
+            packet_filter.add(observer.site.nodes[name], self.tag, *self._traffic(name), deadline=deadline)
 
-    def _traffic(self, name: str) -> list[rules.TrafficFilter]:
+    def _traffic(self, name: str) -> list[packet_filter.TrafficFilter]:
         """Return the traffic that the node must drop as if the switch were off.
 
         That is all that has no other switch: corosync links, other networks such as Ceph's, BMCs and the quorum device.
         """
         peers = tuple(address for node, addresses in self.ring if node != name for address in addresses)
-        traffic = [rules.TrafficFilter(peers, _port(link)) for link in self.links]  # the port selects the link
+        traffic = [packet_filter.TrafficFilter(peers, _port(link)) for link in self.links]  # the port selects the link
         if other_networks := tuple(address for node, addresses in self.others if node != name for address in addresses):
-            traffic.append(rules.TrafficFilter(other_networks))
+            traffic.append(packet_filter.TrafficFilter(other_networks))
         if self.bmcs:
-            traffic.append(rules.TrafficFilter(self.bmcs))
+            traffic.append(packet_filter.TrafficFilter(self.bmcs))
         if self.device:
-            traffic.append(rules.TrafficFilter((self.device,), tcp=self.port))
+            traffic.append(packet_filter.TrafficFilter((self.device,), tcp=self.port))
         return traffic
 
     def took_effect(self, observer: Observer) -> Answer:

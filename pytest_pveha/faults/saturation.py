@@ -13,8 +13,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple, NoReturn
 
-from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import RuledOut, SiteError, UsageError
+from pytest_pveha.base.clock import READ, SECOND
+from pytest_pveha.base.errors import RuledOut, SiteError, UsageError
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.network import SOON, everybody
 from pytest_pveha.faults.prerequisites import Prerequisites
@@ -25,18 +26,17 @@ from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.cluster import corosync, migration, ring_stats
 from pytest_pveha.handles.cluster.ring_stats import Timeouts
 from pytest_pveha.handles.guests.guest import Nodes
-from pytest_pveha.handles.network import nic_load, services
-from pytest_pveha.handles.network.ring_cards import RingWiring, link_to, source_to, wiring
+from pytest_pveha.handles.network import nic_load, used_servers
+from pytest_pveha.handles.network.underlying_nics import RingWiring, link_to, source_to, wiring
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, all_of, detached, each_of, ignoring_errors, quote
 from pytest_pveha.handles.shell_reading import whatever_printed
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, ISCSI
-from pytest_pveha.inventory.people import Consent
+from pytest_pveha.inventory.responsibility import Consent
 from pytest_pveha.logbook.kinds import NicLoad
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import one_pass
 from pytest_pveha.terms.finding import carrying
 from pytest_pveha.terms.left_out import NOT_APPLICABLE
 from pytest_pveha.terms.packages import PGREP, PKILL, SYSTEMD_RUN
@@ -332,7 +332,7 @@ def _storages(observer: Observer, wired: Mapping[str, RingWiring]) -> list[dict[
     for storage in site.storages.defined().values():
         if storage.server and (storage.content & HOLDS_GUESTS or storage.type == ISCSI):  # LVM may lie on a LUN
             clients = [node for node in site.nodes if storage.on(node.name)]
-            networks.append(_addresses_towards(services.host_of(storage.server), clients))
+            networks.append(_addresses_towards(used_servers.host_of(storage.server), clients))
     return networks
 
 
@@ -340,7 +340,7 @@ def _addresses_towards(host: str, nodes: list[Node]) -> dict[str, str]:
     """Return the address from which each node reaches that host; nothing for a node that finds no usable IP for it."""
     addresses = {}
     for node in nodes:
-        if host_ips := services.resolved(node, host):
+        if host_ips := used_servers.resolved(node, host):
             addresses[node.name] = source_to(node, host_ips[0])
     return addresses
 

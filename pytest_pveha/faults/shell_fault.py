@@ -8,9 +8,9 @@ import re
 from dataclasses import asdict, dataclass
 from typing import Any, ClassVar
 
-from pytest_pveha.errors import ProtocolError, UsageError
+from pytest_pveha.base.errors import ProtocolError, UsageError
+from pytest_pveha.faults.expected_log_lines import News
 from pytest_pveha.faults.fault import FAULTS, Danger, DeadMan, Fault, Reach, Undo
-from pytest_pveha.faults.news import News
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.faults.verbs import Broken, Faults, in_force
 from pytest_pveha.handles.node import Node

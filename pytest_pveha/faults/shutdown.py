@@ -8,15 +8,15 @@ from collections.abc import Hashable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import READ, SECOND
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.faults.expected_log_lines import BOOTS, POWER_LOST, News
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Effect, Fault, Reach
 from pytest_pveha.faults.ha_requests import request
-from pytest_pveha.faults.news import BOOTS, POWER_LOST, News
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.power_commands import is_member
 from pytest_pveha.faults.prerequisites import Prerequisites, at_its_bmc
-from pytest_pveha.faults.repairs import note_repair
+from pytest_pveha.faults.repair_notes import note_repair
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.node import Node
@@ -25,8 +25,8 @@ from pytest_pveha.handles.shell import all_of, quote
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.progress import STALLED, migrations
+from pytest_pveha.observe.site_facts.bmc_identity import BMC
 from pytest_pveha.observe.site_facts.boots import boot_time
-from pytest_pveha.observe.site_facts.identity import BMC
 from pytest_pveha.terms.refusals import ALREADY_DOWN, SITE_CHANGING, SITE_UNREADABLE, refusal
 from pytest_pveha.terms.tasks import MIGRATIONS
 

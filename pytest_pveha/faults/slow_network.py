@@ -6,28 +6,28 @@ from dataclasses import dataclass
 from itertools import permutations
 from typing import NoReturn
 
-from pytest_pveha.clock import READ
-from pytest_pveha.errors import RuledOut, SiteError, UsageError
-from pytest_pveha.faults import shaping
+from pytest_pveha.base.clock import READ
+from pytest_pveha.base.errors import RuledOut, SiteError, UsageError
+from pytest_pveha.base.passes import one_pass
+from pytest_pveha.faults import traffic_shaping
+from pytest_pveha.faults.expected_log_lines import ISOLATED, LINK_LOST, News
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, QuorumLoss, Reach, Undo
 from pytest_pveha.faults.network import SOON, check_addresses, everybody, spare
-from pytest_pveha.faults.news import ISOLATED, LINK_LOST, News
+from pytest_pveha.faults.packet_filter import KNET
 from pytest_pveha.faults.prerequisites import Prerequisites
-from pytest_pveha.faults.rules import KNET
 from pytest_pveha.faults.safety.dead_man import GRACE
 from pytest_pveha.faults.safety.ring_guard import RingGuard
 from pytest_pveha.faults.verbs import Broken, Faults, FaultScenario, dry_run, verb
 from pytest_pveha.handles.cluster import corosync, ring_stats
 from pytest_pveha.handles.cluster.ring_stats import TICK, Stats, Timeouts
 from pytest_pveha.handles.guests.guest import Nodes
-from pytest_pveha.handles.network.ring_cards import link_to
+from pytest_pveha.handles.network.underlying_nics import link_to
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import each_of
 from pytest_pveha.inventory import parse_duration
-from pytest_pveha.inventory.people import Consent
+from pytest_pveha.inventory.responsibility import Consent
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import one_pass
 from pytest_pveha.terms.packages import IP, SYSTEMD_RUN, TC
 from pytest_pveha.terms.refusals import LEFT_OVER, SITE_UNREADABLE, refusal
 
@@ -75,7 +75,7 @@ class SlowNetwork(Fault):
     tag: str
     nodes: tuple[str, ...]
     ways: tuple[Way, ...]
-    hooks: tuple[tuple[str, tuple[shaping.Hook, ...]], ...]
+    hooks: tuple[tuple[str, tuple[traffic_shaping.Hook, ...]], ...]
     """Each sending node, with the places of its filters."""
     ids: tuple[tuple[str, int], ...]
     """The corosync id of every node of the cluster."""
@@ -115,8 +115,8 @@ class SlowNetwork(Fault):
         site = observer.site
         for name, _ in self.hooks:
             with _refusing():
-                missing = shaping.missing_modules(site.nodes[name], site.clock.deadline(READ))
-                ours = shaping.devices(site.nodes[name], site.clock.deadline(READ))
+                missing = traffic_shaping.missing_modules(site.nodes[name], site.clock.deadline(READ))
+                ours = traffic_shaping.devices(site.nodes[name], site.clock.deadline(READ))
             if missing:
                 _rule_out(f"the kernel of {name} lacks {', '.join(missing)}")
             if ours:
@@ -124,7 +124,7 @@ class SlowNetwork(Fault):
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let every node remove its own filters and device."""
-        return DeadMan.on_every(*(Undo(name, shaping.undo_script(self.tag, at)) for name, at in self.hooks))
+        return DeadMan.on_every(*(Undo(name, traffic_shaping.undo_script(self.tag, at)) for name, at in self.hooks))
 
     def watching(self, observer: Observer) -> AbstractContextManager[None]:
         return RingGuard(observer, dict(self.ids), Timeouts(*self.timeouts), stops=not self.excess).watching()
@@ -133,7 +133,7 @@ class SlowNetwork(Fault):
         site = observer.site
         netem = ("delay", f"{self.delay:.3f}ms", f"{self.jitter:.3f}ms", "loss", f"{self.loss:.4f}%")
         for name, at in self.hooks:
-            shaping.add(site.nodes[name], self.tag, at, netem, site.clock.deadline(READ))
+            traffic_shaping.add(site.nodes[name], self.tag, at, netem, site.clock.deadline(READ))
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether netem gets corosync's packets on each node, and corosync's own pings show the delay on every path.
@@ -145,7 +145,9 @@ class SlowNetwork(Fault):
         site.clock.sleep(2 * (Timeouts(*self.timeouts).ping_interval + TICK) / 1000)  # two of its pings
         after = self._ask_senders(observer, lambda node: ring_stats.stats(node, site.clock.deadline(READ)))
         observer.look()
-        counts = {name: shaping.counted(site.nodes[name], self.tag, site.clock.deadline(READ)) for name in after}
+        counts = {
+            name: traffic_shaping.counted(site.nodes[name], self.tag, site.clock.deadline(READ)) for name in after
+        }
         if idle := [name for name, counted in counts.items() if not any(counted)]:
             return no(f"no packet of corosync has reached netem on {', '.join(idle)}")
         passed, dropped = (sum(column) for column in zip(*counts.values(), strict=True))  # of all nodes
@@ -189,14 +191,16 @@ class SlowNetwork(Fault):
 
         def undo(node: Node) -> str:
             return node.act(
-                site.clock.deadline(READ), "sh", "-c", each_of(*shaping.undo_script(self.tag, hooks[node.name]))
+                site.clock.deadline(READ), "sh", "-c", each_of(*traffic_shaping.undo_script(self.tag, hooks[node.name]))
             )
 
         site.nodes.named(hooks).tried(undo)
 
     def healed(self, observer: Observer) -> Answer:
         for name, at in self.hooks:
-            if left := shaping.left(observer.site.nodes[name], self.tag, at, observer.site.clock.deadline(READ)):
+            if left := traffic_shaping.left(
+                observer.site.nodes[name], self.tag, at, observer.site.clock.deadline(READ)
+            ):
                 return no(f"{name} still has {' and '.join(left)}")
         return yes("no filter and no device of ours is left")
 
@@ -288,10 +292,10 @@ def _slowed(
     slowed_links = {link for _, _, link in ways}
     ids = site.cluster.node_ids()
 
-    def hooks(node: Node) -> tuple[shaping.Hook, ...]:
+    def hooks(node: Node) -> tuple[traffic_shaping.Hook, ...]:
         flows = [(addresses[peer][link], KNET[0] + link) for name, peer, link in ways if name == node.name]
         with_interfaces = [(link_to(node, address), (address, port)) for address, port in flows]
-        return shaping.hooks(node, with_interfaces, site.clock.deadline(READ))
+        return traffic_shaping.hooks(node, with_interfaces, site.clock.deadline(READ))
 
     with _refusing(), one_pass(site.clock):
         timeouts = ring_stats.timeouts(next(iter(nodes)), site.clock.deadline(READ))

@@ -3,12 +3,12 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from pytest_pveha.clock import READ
-from pytest_pveha.errors import RuledOut
-from pytest_pveha.faults import rules
+from pytest_pveha.base.clock import READ
+from pytest_pveha.base.errors import RuledOut
+from pytest_pveha.faults import packet_filter
+from pytest_pveha.faults.expected_log_lines import News
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.network import Partition, check_free, everybody, none_left, remove_rules
-from pytest_pveha.faults.news import News
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.verbs import TRIAL_GRACE, Broken, Faults, dry_run, verb
 from pytest_pveha.handles.node import Node
@@ -17,7 +17,7 @@ from pytest_pveha.handles.storage import multipath, storages
 from pytest_pveha.handles.storage.multipath import Path
 from pytest_pveha.handles.storage.storage_server import Served
 from pytest_pveha.inventory import parse_duration
-from pytest_pveha.inventory.people import Consent
+from pytest_pveha.inventory.responsibility import Consent
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.packages import PACKET_FILTER, SYSTEMD_RUN
@@ -71,23 +71,23 @@ class Undone:
     def causes(self) -> News:
         return News(paths=tuple(device for _, device in self.disks + self.shared))
 
-    def cut(self, observer: Observer, *more: rules.TrafficFilter) -> None:
+    def cut(self, observer: Observer, *more: packet_filter.TrafficFilter) -> None:
         """Cut the storage off: drop the traffic to the servers' TCP ports, and ``more``.
 
         ``failed`` has (node, device) for each path that rules can't cut, as with Fibre Channel. multipathd fails those.
         """
         site = observer.site
-        traffic = [rules.TrafficFilter((address,), tcp=port) for address, port in self.servers]
+        traffic = [packet_filter.TrafficFilter((address,), tcp=port) for address, port in self.servers]
         if traffic:
             for name in self.nodes:
-                rules.add(site.nodes[name], self.tag, *traffic, *more, deadline=site.clock.deadline(READ))
+                packet_filter.add(site.nodes[name], self.tag, *traffic, *more, deadline=site.clock.deadline(READ))
         for name in dict(self.failed):
             lines = (quote(*multipath.set_path(device, "fail")) for node, device in self.failed if node == name)
             site.nodes[name].act(site.clock.deadline(READ), "sh", "-c", each_of(*lines))
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let every node remove its own rules, and reinstate its paths."""
-        rule_removal = rules.undo_script(self.tag) if self.servers else ()
+        rule_removal = packet_filter.undo_script(self.tag) if self.servers else ()
         return DeadMan.on_every(*(Undo(name, (*rule_removal, *self._reinstating(name))) for name in self.nodes))
 
     def heal(self, observer: Observer) -> None:
@@ -183,9 +183,9 @@ class StorageCut(Undone, Fault):
 
     def inject(self, observer: Observer) -> None:
         """Cut the storage off. For NFS, also drop the servers' rpcbind port, and both ports over UDP."""
-        rpc = [rules.TrafficFilter((address,), tcp=RPCBIND) for address, _ in self.servers]
+        rpc = [packet_filter.TrafficFilter((address,), tcp=RPCBIND) for address, _ in self.servers]
         udp = [
-            rules.TrafficFilter((address,), udp=(port, port), incoming=False)
+            packet_filter.TrafficFilter((address,), udp=(port, port), incoming=False)
             for address, nfs_port in self.servers
             for port in (nfs_port, RPCBIND)
         ]

@@ -4,11 +4,11 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
-from pytest_pveha.clock import READ
-from pytest_pveha.errors import RuledOut, SiteError
+from pytest_pveha.base.clock import READ
+from pytest_pveha.base.errors import RuledOut, SiteError
+from pytest_pveha.faults.expected_log_lines import News
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, GuestLoss, Reach
 from pytest_pveha.faults.network import check_free, everybody
-from pytest_pveha.faults.news import News
 from pytest_pveha.faults.operator_steps import owed, until_done
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.storage import LOOKED_AT, UNDO, Disks, Undone, beyond_consent, paths_now
@@ -19,7 +19,7 @@ from pytest_pveha.handles.storage.multipath import Path
 from pytest_pveha.handles.storage.storage_failover import Failover
 from pytest_pveha.handles.storage.storage_server import Served, StorageLink, served
 from pytest_pveha.inventory import parse_duration
-from pytest_pveha.inventory.people import Consent
+from pytest_pveha.inventory.responsibility import Consent
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.operator import LOOK, ask_operator

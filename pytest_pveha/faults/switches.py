@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from ipaddress import ip_address, ip_network
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.faults.expected_log_lines import LINK_LOST, News
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, QuorumLoss, Reach
 from pytest_pveha.faults.mains import note_bmc
-from pytest_pveha.faults.news import LINK_LOST, News
 from pytest_pveha.faults.operator_steps import owed, until_done
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.rooms import carried_elsewhere, check_link_names, filtered, links_of, seen_to_fail

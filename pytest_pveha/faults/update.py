@@ -5,8 +5,8 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from pytest_pveha.clock import READ, LiveClock
-from pytest_pveha.errors import CantTell, NotMet, SiteError, UsageError
+from pytest_pveha.base.clock import READ, LiveClock
+from pytest_pveha.base.errors import CantTell, NotMet, SiteError, UsageError
 from pytest_pveha.faults.shutdown import CleanReboot
 from pytest_pveha.faults.update_command import UpdateCommand, for_node
 from pytest_pveha.handles import transcript

@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from pytest_pveha.base.site_commands import without_secrets
 from pytest_pveha.handles.node import Node
-from pytest_pveha.logbook.private import private_directory
-from pytest_pveha.site_commands import without_secrets
+from pytest_pveha.logbook.private_files import private_directory
 from pytest_pveha.terms.updates import COMMAND, PLACEHOLDER
 
 _KEEPER = 'trap : HUP INT TERM; (exec "$@" </dev/null); echo $? >"$0"'

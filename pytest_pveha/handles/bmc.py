@@ -2,7 +2,7 @@
 
 from typing import Protocol
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.base.clock import Deadline
 from pytest_pveha.handles.wire.bmc import (
     NOT_INSTALLED,
     AfterOutage,

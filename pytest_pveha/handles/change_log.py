@@ -13,8 +13,10 @@ from functools import wraps
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha.clock import SECOND, Instant
-from pytest_pveha.errors import PvehaError
+from pytest_pveha.base.clock import SECOND, Instant
+from pytest_pveha.base.errors import PvehaError
+from pytest_pveha.base.passes import in_parallel, one_pass
+from pytest_pveha.base.whole_files import write_whole
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.our_tasks import FailureLog, OurTasks
 from pytest_pveha.handles.site import Site
@@ -22,8 +24,6 @@ from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.transcript import Call
 from pytest_pveha.handles.wire.transcript_file import append_to
 from pytest_pveha.handles.wire.transcript_secrets import safe_line, safe_reply
-from pytest_pveha.passes import in_parallel, one_pass
-from pytest_pveha.whole_files import write_whole
 
 MOST_FAILED_READS = 1000
 """Further kinds of failed reads are only counted. Changes have no limit."""

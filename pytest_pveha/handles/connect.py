@@ -6,8 +6,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from pytest_pveha.clock import Clock
-from pytest_pveha.errors import InventoryError, UsageError
+from pytest_pveha.base.clock import Clock
+from pytest_pveha.base.errors import InventoryError, UsageError
 from pytest_pveha.handles.backup.backups import Backups
 from pytest_pveha.handles.backup.pbs import Pbs
 from pytest_pveha.handles.backup.restored_guests import RestoredGuests

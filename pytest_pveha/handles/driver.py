@@ -10,8 +10,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_pveha.clock import Clock
-from pytest_pveha.errors import InventoryError
+from pytest_pveha.base.clock import Clock
+from pytest_pveha.base.errors import InventoryError
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.pdu import Pdu
 from pytest_pveha.handles.wire import redaction, transcript_file, transcript_secrets

@@ -10,8 +10,8 @@ import re
 from contextlib import suppress
 from dataclasses import dataclass
 
-from pytest_pveha.clock import SECOND, Clock, Deadline, Instant
-from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.base.clock import SECOND, Clock, Deadline, Instant
+from pytest_pveha.base.errors import ProtocolError, SiteError
 from pytest_pveha.handles.bmc import NOT_INSTALLED, NodeCommands, PowerOnly
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, all_of, quote

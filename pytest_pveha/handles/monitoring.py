@@ -6,16 +6,16 @@ from dataclasses import dataclass
 from functools import cache, partial
 from pathlib import Path
 
-from pytest_pveha.clock import Clock
-from pytest_pveha.errors import ProtocolError, Unreachable, printable
+from pytest_pveha.base.clock import Clock
+from pytest_pveha.base.errors import ProtocolError, Unreachable, printable
+from pytest_pveha.base.site_commands import LARGEST_OUTPUT, run_command
 from pytest_pveha.handles.wire.alertmanager import Alert as Alert
 from pytest_pveha.handles.wire.alertmanager import Alertmanager, epoch_seconds
 from pytest_pveha.handles.wire.tls import Trust
 from pytest_pveha.handles.wire.web_page import server
 from pytest_pveha.inventory import Inventory, InventoryFile
-from pytest_pveha.inventory.rules import named_switches
+from pytest_pveha.inventory.cross_checks import named_switches
 from pytest_pveha.inventory.workload import Probe
-from pytest_pveha.site_commands import LARGEST_OUTPUT, run_command
 from pytest_pveha.terms.alerts import DEVICE
 from pytest_pveha.terms.guest_id import GuestId
 

@@ -12,8 +12,8 @@ from typing import Any
 lazy from testinfra.backend import base as testinfra_backend
 lazy from testinfra.host import Host
 
-from pytest_pveha.clock import READ, SECOND, Clock, Deadline, Instant, seconds_left
-from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.base.clock import READ, SECOND, Clock, Deadline, Instant, seconds_left
+from pytest_pveha.base.errors import ProtocolError, SiteError
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.nodes.disk import Disk
 from pytest_pveha.handles.nodes.units import Units

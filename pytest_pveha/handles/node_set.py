@@ -2,9 +2,9 @@
 
 from collections.abc import Callable, Iterable, Iterator
 
-from pytest_pveha.errors import SiteError, Unnamed
+from pytest_pveha.base.errors import SiteError, Unnamed
+from pytest_pveha.base.passes import in_parallel
 from pytest_pveha.handles.node import Node
-from pytest_pveha.passes import in_parallel
 
 
 class Nodes:

@@ -6,14 +6,14 @@ from contextlib import suppress
 from dataclasses import dataclass
 from urllib.parse import unquote
 
-from pytest_pveha.clock import SECOND, Instant
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import SECOND, Instant
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.cluster.tasks import RecentTask, parse_task
 from pytest_pveha.handles.json_reply import JsonObject, some_rows
 from pytest_pveha.handles.wire.pve_api import QUEUED, TASK_STARTED
 from pytest_pveha.handles.wire.transcript import Call
-from pytest_pveha.terms.changes import SLACK
 from pytest_pveha.terms.tasks import ASK_TO_MOVE, MIGRATIONS
+from pytest_pveha.terms.who_changed import SLACK
 
 _LOG_LINES = 10
 _TASKS = re.compile(r"GET /(?:cluster|nodes/[^/]+)/tasks(?: |$)")

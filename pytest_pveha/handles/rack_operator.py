@@ -4,9 +4,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from types import MappingProxyType
 
-from pytest_pveha.clock import Clock
-from pytest_pveha.errors import ProtocolError, Unreachable
-from pytest_pveha.site_commands import run_command
+from pytest_pveha.base.clock import Clock
+from pytest_pveha.base.errors import ProtocolError, Unreachable
+from pytest_pveha.base.site_commands import run_command
 
 CALL = 30.0
 """Seconds allowed for a command that tells people something."""

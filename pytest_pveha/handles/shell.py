@@ -2,7 +2,7 @@
 
 import math
 
-from pytest_pveha.clock import Deadline, seconds_left
+from pytest_pveha.base.clock import Deadline, seconds_left
 from pytest_pveha.handles.wire.ssh import ShellLine, quote
 
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.shell import ShellLine, all_of, each_of, ignoring_errors, one_of, quote, with_ending
 from pytest_pveha.handles.wire import redaction
 from pytest_pveha.handles.wire.ssh import CommandResult

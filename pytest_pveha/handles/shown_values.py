@@ -3,8 +3,8 @@
 import os
 import re
 
+from pytest_pveha.base.site_commands import SECRET_VARIABLES
 from pytest_pveha.handles.wire import redaction
-from pytest_pveha.site_commands import SECRET_VARIABLES
 
 _ENVIRONMENT = re.compile(r"\benviron\(\{.*\}\)")
 """How ``os.environ`` shows itself. It may have secrets that we don't know."""

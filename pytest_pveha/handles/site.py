@@ -3,8 +3,8 @@
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from pytest_pveha.clock import READ, Clock, Deadline
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import READ, Clock, Deadline
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.backup.backups import Backups
 from pytest_pveha.handles.backup.pbs import Pbs
 from pytest_pveha.handles.backup.restored_guests import RestoredGuests

@@ -2,7 +2,7 @@
 
 from functools import cached_property
 
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.ceph.api import Ceph, has_none
 from pytest_pveha.handles.storage.storages import Defined, Storages
 

@@ -13,8 +13,8 @@ from pytest_pveha.acceptance.proving.watchdogs import lacks_reset
 from pytest_pveha.acceptance.proving_runs import QUICK_RUN, with_proving_runs
 from pytest_pveha.acceptance.repairs import repairs
 from pytest_pveha.acceptance.requirements import evaluate
-from pytest_pveha.errors import PvehaError
-from pytest_pveha.hooks.conclusion import UNRECORDED
+from pytest_pveha.base.errors import PvehaError
+from pytest_pveha.hooks.closing_summary import UNRECORDED
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.results.report import last_screen
 from pytest_pveha.results.report.last_screen import Need, Part
@@ -28,7 +28,7 @@ from pytest_pveha.run.run import Run
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.lists import listed
-from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.pasteable_paths import shell_word
 from pytest_pveha.terms.run_plan import Gap
 from pytest_pveha.terms.verdicts import exit_code
 

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha import extensions
-from pytest_pveha.errors import PvehaError, SiteError
+from pytest_pveha.base import extensions
+from pytest_pveha.base.errors import PvehaError, SiteError
 from pytest_pveha.hooks import events, fixtures
 from pytest_pveha.hooks.asserts import Asserts
-from pytest_pveha.hooks.first_guesses import FirstGuesses
+from pytest_pveha.hooks.handle_names_and_hints import FirstGuesses
 from pytest_pveha.hooks.html_page import HtmlPage
 from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.outcomes import Outcomes
@@ -33,7 +33,7 @@ from pytest_pveha.run.planning.codes import check_levels
 from pytest_pveha.run.planning.planner import only_plans
 from pytest_pveha.run.read_only import one_reading
 from pytest_pveha.run.selection import acceptance
-from pytest_pveha.run.selection.given import is_bare
+from pytest_pveha.run.selection.selection_inputs import is_bare
 from pytest_pveha.run.selection.suite_files import SUITES, default_paths
 from pytest_pveha.run.selection.suite_test import INVENTORY
 from pytest_pveha.run.update.request import UpdateRequest

@@ -20,7 +20,7 @@ from pytest_pveha.judge import violations
 from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.kinds import AuditLine, FaultInject
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.run.current import OPEN_RUN
+from pytest_pveha.run.current_run import OPEN_RUN
 from pytest_pveha.run.selection.suite_test import SuiteTest, suite_test
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.terms.words import short

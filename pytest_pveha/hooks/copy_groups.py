@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from pytest_pveha.event import play
 from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.hooks.event_decorator import play
 from pytest_pveha.inventory import grants
 from pytest_pveha.logbook.journal import of_kind
 from pytest_pveha.logbook.kinds import OutlookLine

@@ -5,9 +5,8 @@ from functools import partial
 
 import pytest
 
-from pytest_pveha.clock import READ
-from pytest_pveha.errors import PreflightRefused, SiteError, UnsafeTarget, UsageError
-from pytest_pveha.event import happening
+from pytest_pveha.base.clock import READ
+from pytest_pveha.base.errors import PreflightRefused, SiteError, UnsafeTarget, UsageError
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.cluster.cluster import Cluster
@@ -18,10 +17,11 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storage_server import Served
 from pytest_pveha.handles.storage.storage_server import served as served_storage
 from pytest_pveha.hooks.copy_groups import booted_copy
+from pytest_pveha.hooks.event_decorator import happening
 from pytest_pveha.hooks.selected_tests import suite_tests
 from pytest_pveha.observe.copies import RestoredCopy
 from pytest_pveha.readiness.check import Check
-from pytest_pveha.run.current import open_run
+from pytest_pveha.run.current_run import open_run
 from pytest_pveha.run.interlock_check import interlock_check
 from pytest_pveha.run.planning.live_facts import before_a_test
 from pytest_pveha.run.planning.planned_tests import judging_with, turns_for
@@ -32,19 +32,19 @@ from pytest_pveha.scenario import restores, site_guests, site_nodes, standby
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.drill import Drill
 from pytest_pveha.scenario.guest_homes import Homes, homes_of
+from pytest_pveha.scenario.manual_failover import Practice
 from pytest_pveha.scenario.node_bmc import NodeBmc
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.operator import Operator, Procedure, Step
 from pytest_pveha.scenario.policies import Policy, policy_of
-from pytest_pveha.scenario.practice import Practice
 from pytest_pveha.scenario.roles import LED, cast_side, is_single, leaders, place_of
-from pytest_pveha.scenario.ruled_out import skip_for
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.scenario.site_ceph import SiteCeph
 from pytest_pveha.scenario.site_guests import SiteGuests
 from pytest_pveha.scenario.site_nodes import SiteNodes
 from pytest_pveha.scenario.site_ring import SiteRing
 from pytest_pveha.scenario.target_needs import ha_guests
+from pytest_pveha.scenario.unsuitable_site import skip_for
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import Finding, carrying, in_words
 from pytest_pveha.terms.left_out import MASTER_NOT_MOVED

@@ -9,13 +9,13 @@ from urllib.parse import quote
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.hooks.conclusion import SUMMARY
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.hooks.closing_summary import SUMMARY
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import EventLine
 from pytest_pveha.results.report import junit
-from pytest_pveha.run.current import OPEN_RUN
+from pytest_pveha.run.current_run import OPEN_RUN
 from pytest_pveha.terms import words
 
 

@@ -14,10 +14,10 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import Interrupted, WaitTimeout
+from pytest_pveha.base.errors import Interrupted, WaitTimeout
 from pytest_pveha.hooks.closed_output import NO_ROOM, Outlet
 from pytest_pveha.hooks.progress import ERASE_BELOW, Progress
-from pytest_pveha.run.current import OPEN_RUN
+from pytest_pveha.run.current_run import OPEN_RUN
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection.suite_test import suite_test
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Literal
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.judge.guest_outages import probed_outages
 from pytest_pveha.judge.records import TestFacts

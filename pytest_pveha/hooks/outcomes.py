@@ -7,39 +7,39 @@ from typing import TypeGuard
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused, PvehaError, SiteError, UsageError
+from pytest_pveha.base.errors import PreflightRefused, PvehaError, SiteError, UsageError
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.hooks.copy_groups import share_event
 from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
 from pytest_pveha.hooks.terminal_prompt import Prompt
-from pytest_pveha.judge.naming import target
+from pytest_pveha.judge.display_names import target
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.logbook.kinds import PlanLine
-from pytest_pveha.passes import one_pass
 from pytest_pveha.results.report.junit import message, properties
-from pytest_pveha.results.report.results import for_a_test, of_test, word
-from pytest_pveha.results.report.values import read_test
+from pytest_pveha.results.report.result_texts import for_a_test, of_test, word
+from pytest_pveha.results.report.verdict_values import read_test
 from pytest_pveha.run.announced_targets import target_nodes
-from pytest_pveha.run.current import OPEN_RUN
-from pytest_pveha.run.ending import Ending, class_name, finish
+from pytest_pveha.run.current_run import OPEN_RUN
 from pytest_pveha.run.first_loss import is_first_loss, refused
 from pytest_pveha.run.plan import candidates
 from pytest_pveha.run.planning.cables import cables_before
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.estimate import Estimate, seconds_of
+from pytest_pveha.run.planning.fault_reach import ways
 from pytest_pveha.run.planning.gaps import unfit_nodes
 from pytest_pveha.run.planning.live_facts import before_a_test, foresee
 from pytest_pveha.run.planning.pace import Pace
 from pytest_pveha.run.planning.planned_tests import judging_with, subject_of
-from pytest_pveha.run.planning.reaches import ways
+from pytest_pveha.run.recorded_outcome import Ending, class_name, finish
 from pytest_pveha.run.run import Run
-from pytest_pveha.run.selection.hazards import EarlierResult
+from pytest_pveha.run.selection.cancellations import EarlierResult
 from pytest_pveha.run.selection.next_step import next_emptied, pass_on_evacuation
 from pytest_pveha.run.selection.suite_test import SuiteTest, event_of, suite_test
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.scenario.roles import Fit
-from pytest_pveha.scenario.ruled_out import skip_for
+from pytest_pveha.scenario.unsuitable_site import skip_for
 from pytest_pveha.terms.finding import Finding, carried_by, carrying, in_words, some
 from pytest_pveha.terms.refusals import TOO_LATE, lacks_prerequisite
 

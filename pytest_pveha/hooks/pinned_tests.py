@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 
-from pytest_pveha.errors import PvehaError
+from pytest_pveha.base.errors import PvehaError
 from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, grants, production_refusal
@@ -20,8 +20,8 @@ from pytest_pveha.run.consent_owners import with_consent_guests
 from pytest_pveha.run.evacuations import NOT_GRANTED, Evacuations
 from pytest_pveha.run.folder import reports
 from pytest_pveha.run.planning.cables import with_cables
-from pytest_pveha.run.planning.coming_guests import homes_on
 from pytest_pveha.run.planning.decision import DecisionFacts
+from pytest_pveha.run.planning.future_test_guests import homes_on
 from pytest_pveha.run.planning.live_facts import studied
 from pytest_pveha.run.planning.pace import read_pace
 from pytest_pveha.run.planning.permission_options import asked_permissions
@@ -29,11 +29,11 @@ from pytest_pveha.run.planning.pins import Pins, by_node, hits_production, why_s
 from pytest_pveha.run.planning.planner import Planner, only_plans
 from pytest_pveha.run.planning.trials import with_trials, without_needless
 from pytest_pveha.run.planning.unseen_needs import left_out_by_trials, tried_without_loss, untried_hardware
-from pytest_pveha.run.selection import preset, rest
+from pytest_pveha.run.selection import preset, remaining_tests
 from pytest_pveha.run.selection.acceptance import is_update
+from pytest_pveha.run.selection.consented_tests import granted
 from pytest_pveha.run.selection.copy_groups import with_neighbours
-from pytest_pveha.run.selection.given import preset_of
-from pytest_pveha.run.selection.granted import granted
+from pytest_pveha.run.selection.selection_inputs import preset_of
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, Pin, SuiteTest
 from pytest_pveha.run.update import due, renewal, turns
 from pytest_pveha.run.update.renewal import Renewal
@@ -124,7 +124,7 @@ class PinnedTests:
         """Whether the run is to answer "Would it come back?" for the record. That answer needs this run's trials."""
         if self.only_what_is_due or self._preset.follows_record:
             return True
-        return any(map(self._config.getoption, (preset.RESTORE_ALL, rest.OPTION)))
+        return any(map(self._config.getoption, (preset.RESTORE_ALL, remaining_tests.OPTION)))
 
     def arrange(
         self, tests: Sequence[SuiteTest], history: History, *, reorder: bool, one_run: bool = True
@@ -171,7 +171,7 @@ class PinnedTests:
         self.staging = with_cables(self.staging, self._staging_at_first, tests if proves_nodes else (), self.inventory)
         if self._update is not None or self._new_consent:
             return
-        adds_to_earlier_runs = self.reuses_boots or bool(self._config.getoption(rest.OPTION))
+        adds_to_earlier_runs = self.reuses_boots or bool(self._config.getoption(remaining_tests.OPTION))
         earlier = passed() if adds_to_earlier_runs and self.staging.trials else {}
         staging = without_needless(self.staging, earlier, only_restores=only_restores(tests, self.inventory.own_ids))
         self.staging = replace(staging, restores_last=any(test.pin.all_at_home for test in tests))

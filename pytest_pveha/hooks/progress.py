@@ -16,8 +16,8 @@ from typing import Any, Final, NamedTuple
 
 import pytest
 
-from pytest_pveha.clock import SECOND, LiveClock, Task
-from pytest_pveha.errors import printable
+from pytest_pveha.base.clock import SECOND, LiveClock, Task
+from pytest_pveha.base.errors import printable
 from pytest_pveha.hooks import outages
 from pytest_pveha.hooks.closed_output import Outlet
 from pytest_pveha.hooks.status import RunStatus
@@ -27,15 +27,15 @@ from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.verdict import judge_one_test
 from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.kinds import GateLine
-from pytest_pveha.results.report import results
+from pytest_pveha.results.report import result_texts
 from pytest_pveha.results.report.junit import PROPERTY, RESULT
 from pytest_pveha.results.report.plan import rejection_lines
 from pytest_pveha.results.report.terminal import Styled, colour
 from pytest_pveha.results.report.wrapping import wrapped
-from pytest_pveha.run.current import OPEN_RUN
+from pytest_pveha.run.current_run import OPEN_RUN
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding
-from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.pasteable_paths import shell_word
 from pytest_pveha.terms.refusals import RUN_ENDED
 from pytest_pveha.terms.updates import STEPS
 from pytest_pveha.terms.verdicts import GATE, UNCOUNTED, WORST_FIRST
@@ -47,7 +47,7 @@ HEARTBEAT: Final = 300.0
 """In a log: seconds after which a line says what a long wait is for."""
 _KEPT_FREE: Final = 8
 """Lines of the terminal that outages leave to the last results, or to a question."""
-_WORD: Final = len(results.OPEN) + 2
+_WORD: Final = len(result_texts.OPEN) + 2
 """The width of the column of results."""
 _MEASURE_PACE: Final = 60.0
 """Seconds of site time needed to estimate the time left, because a simulated clock runs faster than ours."""
@@ -259,7 +259,7 @@ class Progress:
         if self.verbose or (self._present_is_update and test.verdict == "accepted"):
             return
         verdict = test.verdict
-        result = results.of_test(test)
+        result = result_texts.of_test(test)
         warned = bool(test.warnings) and verdict != "rejected"
         if test.cause and (verdict == "rejected" or test.cause.code == RUN_ENDED.name):
             self._headline = test.cause.headline
@@ -274,7 +274,7 @@ class Progress:
         self._print_held()
         details = ", ".join(filter(None, [result.figure, "with a warning" if warned else ""]))
         details = ". ".join(filter(None, [details, result.note]))
-        word = results.for_a_test(result.word)
+        word = result_texts.for_a_test(result.word)
         if self._can_redraw:
             text = f"{word:<{_WORD}}{result.name}{f': {details}' if details else ''}"
             self.prose(text, colour(result.word), indent=_WORD)
@@ -308,7 +308,7 @@ class Progress:
             return
         tests = "1 readiness test" if self._passed_checks == 1 else f"{self._passed_checks} readiness tests"
         warned = f", {self._warned_checks} with a warning" if self._warned_checks else ""
-        self._held_notes.append(Styled(f"{results.PASSED:<{_WORD}}{tests}{warned}", "green"))
+        self._held_notes.append(Styled(f"{result_texts.PASSED:<{_WORD}}{tests}{warned}", "green"))
         self._passed_checks = 0
         self._warned_checks = 0
         if not self._awaits_gate:
@@ -717,8 +717,8 @@ class Progress:
         if reason and verdict in (*WORST_FIRST, *UNCOUNTED):
             text = "for the same reason" if reason == self._last_reason else reason
             if verdict != self._shown_verdict:
-                word = str(dict(report.user_properties).get(RESULT, results.word(verdict)))
-                text = f"{results.for_a_test(word)}: {text}"
+                word = str(dict(report.user_properties).get(RESULT, result_texts.word(verdict)))
+                text = f"{result_texts.for_a_test(word)}: {text}"
         self._last_reason = reason
         self.prose(f"  {first_sentences(text, 500)}", *styles)
 

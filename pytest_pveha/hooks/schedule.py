@@ -14,9 +14,9 @@ from pytest_pveha.run.planning.pins import hits_production
 from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.copy_groups import in_groups, with_groups
 from pytest_pveha.run.selection.first_night import first_night
-from pytest_pveha.run.selection.given import Given
 from pytest_pveha.run.selection.order import in_order
 from pytest_pveha.run.selection.result import Selection
+from pytest_pveha.run.selection.selection_inputs import Given
 from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
 from pytest_pveha.terms import left_out as why
 from pytest_pveha.terms.production import never_crashes

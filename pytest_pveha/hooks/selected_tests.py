@@ -11,7 +11,7 @@ from typing import cast
 
 import pytest
 
-from pytest_pveha.errors import PvehaError
+from pytest_pveha.base.errors import PvehaError
 from pytest_pveha.hooks.head_start import IN_DEMO
 from pytest_pveha.hooks.pinned_tests import PinnedTests
 from pytest_pveha.hooks.progress import Progress
@@ -21,17 +21,17 @@ from pytest_pveha.hooks.site_look import SiteLook
 from pytest_pveha.hooks.unsafe_plugins import ONE_BY_ONE
 from pytest_pveha.results.history import plain
 from pytest_pveha.run.assignment import Plan
-from pytest_pveha.run.planning.assignment_of import Collected, assignment_of
+from pytest_pveha.run.planning.selection_to_assignment import Collected, assignment_of
 from pytest_pveha.run.planning.targets import Targets, targets_asked
 from pytest_pveha.run.selection import acceptance
+from pytest_pveha.run.selection.consented_tests import granted
 from pytest_pveha.run.selection.due import due_tests
-from pytest_pveha.run.selection.given import Given, Request
-from pytest_pveha.run.selection.granted import granted
 from pytest_pveha.run.selection.parameters import SeenGuests, guests_in_turn, parameters
 from pytest_pveha.run.selection.preset import Preset, Restores
 from pytest_pveha.run.selection.random_tests import DrawRequest, step_of
 from pytest_pveha.run.selection.result import LeftOut, Selection
 from pytest_pveha.run.selection.rules import of_other_nodes, select, without_excused
+from pytest_pveha.run.selection.selection_inputs import Given, Request
 from pytest_pveha.run.selection.suite_files import every_test, installed_id, parametrised_again, unsearched_files
 from pytest_pveha.run.selection.suite_test import SuiteTest, add_missing_mark, suite_test, uses_our
 from pytest_pveha.run.selection.waivers import deleted_tests, refusal, without_test

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence, Set
 from pathlib import Path
 from typing import Final
 
-from pytest_pveha.run.selection.given import Request
 from pytest_pveha.run.selection.own_files import files_with_tests, is_for_us
 from pytest_pveha.run.selection.result import Heading, Selection
+from pytest_pveha.run.selection.selection_inputs import Request
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.pytest_ids import without_target

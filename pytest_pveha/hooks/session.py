@@ -16,12 +16,12 @@ from pytest_pveha.acceptance.folder import ComingRecord
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.overview import list_site
 from pytest_pveha.acceptance.repetition import DueRun, due_run, due_steps, with_new_consent
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import Interrupted, PvehaError, SiteError, Unrecorded
-from pytest_pveha.hooks import conclusion
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import Interrupted, PvehaError, SiteError, Unrecorded
+from pytest_pveha.hooks import closing_summary
 from pytest_pveha.hooks.acceptance_record import FinalRecord, conclude_with_record, foresee_record, lacks
 from pytest_pveha.hooks.closed_output import NO_ROOM, ends_with_ssh
-from pytest_pveha.hooks.conclusion import FAILED
+from pytest_pveha.hooks.closing_summary import FAILED
 from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.outcomes import Outcomes
 from pytest_pveha.hooks.progress import Progress
@@ -38,18 +38,18 @@ from pytest_pveha.results.report.plan import not_granted
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.terminal import summary_lines
-from pytest_pveha.results.report.values import read_verdict
+from pytest_pveha.results.report.verdict_values import read_verdict
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.crash_notice import running_notice, type_heal, unhealed_notice
-from pytest_pveha.run.current import OPEN_RUN
+from pytest_pveha.run.current_run import OPEN_RUN
 from pytest_pveha.run.evacuations import NOT_GRANTED
 from pytest_pveha.run.folder import RunFolder, given_key, reports, signing_key
 from pytest_pveha.run.notify import notify_verdict
 from pytest_pveha.run.plan import found_scene
-from pytest_pveha.run.planning.coming_guests import scene_with
 from pytest_pveha.run.planning.decision import DecisionFacts
-from pytest_pveha.run.planning.documents import ask_signature, must_sign
 from pytest_pveha.run.planning.estimate import estimate
+from pytest_pveha.run.planning.future_test_guests import scene_with
+from pytest_pveha.run.planning.key_and_runbook import ask_signature, must_sign
 from pytest_pveha.run.planning.live_facts import with_storage_facts
 from pytest_pveha.run.planning.next_steps import NextSteps
 from pytest_pveha.run.planning.nights import nights_left
@@ -61,7 +61,7 @@ from pytest_pveha.run.planning.unseen_needs import untried_hardware
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection.covering import EVENT
 from pytest_pveha.run.selection.due import nodes_to_boot, nodes_to_lose
-from pytest_pveha.run.selection.rest import CONSENT_FILE
+from pytest_pveha.run.selection.remaining_tests import CONSENT_FILE
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.run.selection.targets import left_out
 from pytest_pveha.run.selection.waivers import expired
@@ -93,7 +93,9 @@ def _store_approval(run: Run, run_folder: RunFolder) -> None:
     try:
         run_folder.approved.store(run.folder)
     except OSError as error:
-        pytest.exit(f"not proven: {run.folder}: the approval cannot be kept: {error.strerror}", conclusion.UNRECORDED)
+        pytest.exit(
+            f"not proven: {run.folder}: the approval cannot be kept: {error.strerror}", closing_summary.UNRECORDED
+        )
 
 
 class RunSession:
@@ -371,7 +373,7 @@ class RunSession:
 
     def _exit_code_with_renewals(self, exit_code: int) -> int:
         fails = self._renewals and "renewal" in (self._config.getoption("--pveha-fail-on") or ())
-        return conclusion.WARNED if fails and exit_code == 0 else exit_code
+        return closing_summary.WARNED if fails and exit_code == 0 else exit_code
 
     def _not_proven(self, inventory: InventoryFile, why: str) -> NoReturn:
         self._notify(inventory, "not proven", 6, [f"{inventory.name}: not proven: {clean(why)}"])
@@ -442,7 +444,7 @@ class RunSession:
         self._outcomes.estimate = run_estimate
         _store_approval(run, run_folder)
         arguments = [str(word) for word in self._config.invocation_params.args]
-        conclusion.register_unsealed(self._progress, run, run_folder, arguments)
+        closing_summary.register_unsealed(self._progress, run, run_folder, arguments)
 
         if missing := planner.missing_papers():
             self._progress.prose("The sealed report will lack the following:", "yellow")
@@ -466,7 +468,7 @@ class RunSession:
             pytest.exit(
                 f"not proven: {error}. Nothing is broken that cannot be written down first, and nothing was: make room "
                 f"there, or name another place with --pveha-reports",
-                returncode=conclusion.UNRECORDED,
+                returncode=closing_summary.UNRECORDED,
             )
         except PvehaError as error:
             raise pytest.UsageError(str(error)) from None
@@ -535,10 +537,10 @@ class RunSession:
             sealed += list_site(run_folder.root, run.declared)
             self._conclude(session, run, verdict, sealed)
         except Unrecorded as error:
-            session.exitstatus = conclusion.conclude_incomplete(
+            session.exitstatus = closing_summary.conclude_incomplete(
                 self._progress, run, self._verdict, str(error), heal_seals=run_folder.is_registered
             )
-            word = "dirty" if session.exitstatus == conclusion.DIRTY else "not proven"
+            word = "dirty" if session.exitstatus == closing_summary.DIRTY else "not proven"
             summary = [f"{run.declared.name}: {word}, and the record is incomplete: {clean(str(error))}"]
             self._notify(run.declared, word, session.exitstatus, summary, run.folder)
         finally:
@@ -555,7 +557,7 @@ class RunSession:
         if self._coming_record is not None:
             record = FinalRecord.write(self._config, self._coming_record, progress)
             # the run was accepted, so the record decides
-            if session.exitstatus in (0, conclusion.REGRESSION, conclusion.WARNED):
+            if session.exitstatus in (0, closing_summary.REGRESSION, closing_summary.WARNED):
                 session.exitstatus = record.exit_code or session.exitstatus
                 if record.written is not None and record.exit_code:
                     word = record.written.status.verdict
@@ -565,18 +567,18 @@ class RunSession:
         self._notify(run.declared, word, session.exitstatus, summary, run.folder)
         if record is not None and record.written is not None:
             if progress.verbose:
-                conclusion.tell_notes(progress, stored, estimate)
+                closing_summary.tell_notes(progress, stored, estimate)
             conclude_with_record(progress, run, stored, sealed, record.written)
             return
-        conclusion.conclude(progress, run, verdict, estimate, sealed, stored)
+        closing_summary.conclude(progress, run, verdict, estimate, sealed, stored)
         if record is not None:
             record.tell_trouble(progress)
 
     def _ends_with_record(self, run: Run, verdict: Verdict) -> bool:
         """Return whether the record follows the run. It must not hide how to heal the site or to finish an update."""
-        if run.declared.updating and not conclusion.has_finished_update(run, verdict):
+        if run.declared.updating and not closing_summary.has_finished_update(run, verdict):
             return False
-        is_orderly = self._exit_reason == "finished" and verdict.exit_code != conclusion.DIRTY
+        is_orderly = self._exit_reason == "finished" and verdict.exit_code != closing_summary.DIRTY
         return is_orderly and self._selected.preset.ends_with_record
 
     def _notify(
@@ -618,32 +620,32 @@ class RunSession:
             tests = suite_tests(session.items)
             planned = self._outcomes.estimate.each
             nights = nights_left(verdict, tests, planned, has_closed=has_closed)
-        outlook = partial(conclusion.outlook, self._progress, run, verdict, arguments, self._coming_record, nights)
+        outlook = partial(closing_summary.outlook, self._progress, run, verdict, arguments, self._coming_record, nights)
         self._entries.add_verdict(read_verdict(verdict.to_json()))  # first, because the disk may be full
         self._environment = run_folder.write(run, verdict, LiveClock().now().iso(), outlook)
         stored = StoredRun.read(verdict.to_json(), self._environment)
         if self._coming_record is not None and stored.completeness is not None:
             self._entries.add_record(stored.verdict, stored.completeness)
-        summary = self._config.stash[conclusion.SUMMARY] = summarise(stored)
+        summary = self._config.stash[closing_summary.SUMMARY] = summarise(stored)
         self._entries.add_summary(summary)
         # pytest's codes for an interruption or an error stay, unless the site is dirty
-        if verdict.exit_code == conclusion.DIRTY or session.exitstatus not in KEPT:
+        if verdict.exit_code == closing_summary.DIRTY or session.exitstatus not in KEPT:
             session.exitstatus = self._exit_code_with_renewals(self._exit_code(verdict, run_folder))
         return verdict
 
     def _exit_code(self, verdict: Verdict, run_folder: RunFolder) -> int:
         """Return the verdict's exit code, unless other tests have failed or a warning must reach somebody."""
-        if verdict.exit_code == conclusion.DIRTY:
+        if verdict.exit_code == closing_summary.DIRTY:
             return verdict.exit_code
         if self._outcomes.others_failed or self._selected.not_all_collected:
             return FAILED
         fails_on = self._config.getoption("--pveha-fail-on") or ()
         if verdict.exit_code == 0 and verdict.unheard:  # we can't tell whether our restart has left a VM down
-            return conclusion.CANT_TELL
+            return closing_summary.CANT_TELL
         if verdict.exit_code == 0 and "regression" in fails_on and run_folder.is_regression:
-            return conclusion.REGRESSION
+            return closing_summary.REGRESSION
         if verdict.exit_code == 0 and "warning" in fails_on and verdict.warnings:
-            return conclusion.WARNED
+            return closing_summary.WARNED
         return verdict.exit_code
 
     @pytest.hookimpl(tryfirst=True)

@@ -10,22 +10,22 @@ from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.new_outages import news, search_journals
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.acceptance.whose_turn import with_agenda
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import PvehaError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import PvehaError
 from pytest_pveha.handles.nodes import watchdog
 from pytest_pveha.hooks.pinned_tests import PinnedTests
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.results.history import History, history
 from pytest_pveha.run.folder import given_key, reports
 from pytest_pveha.run.planning.estimate import seconds_of
+from pytest_pveha.run.planning.free_capacity import restores_without_room
 from pytest_pveha.run.planning.new_kernels import with_certain_new_kernel
 from pytest_pveha.run.planning.pace import Pace, read_pace
-from pytest_pveha.run.planning.room import restores_without_room
 from pytest_pveha.run.planning.targets import targets_asked
-from pytest_pveha.run.present import look
 from pytest_pveha.run.read_only import visited
-from pytest_pveha.run.selection.given import Request
+from pytest_pveha.run.read_present_site import look
 from pytest_pveha.run.selection.result import Reasons
+from pytest_pveha.run.selection.selection_inputs import Request
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.target_needs import ha_guests
 from pytest_pveha.terms.estimates import longest

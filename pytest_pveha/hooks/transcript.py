@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.errors import PvehaError, UsageError
+from pytest_pveha.base.errors import PvehaError, UsageError
 from pytest_pveha.handles import transcript
 
 

@@ -5,22 +5,22 @@ from functools import cached_property
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused, PvehaError
+from pytest_pveha.base.errors import PreflightRefused, PvehaError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import suite_tests
 from pytest_pveha.observe.state.at_the_end import WhatDiffers
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.results.report.watched_update import result_of
-from pytest_pveha.run.current import OPEN_RUN, open_run
+from pytest_pveha.run.current_run import OPEN_RUN, open_run
 from pytest_pveha.run.selection.acceptance import is_own, is_reset, is_update
 from pytest_pveha.run.selection.suite_test import SuiteTest, suite_test
-from pytest_pveha.run.steering import Steering, without_scheduling
 from pytest_pveha.run.update import command_check
 from pytest_pveha.run.update.node_steps import NodeSteps
 from pytest_pveha.run.update.request import UpdateRequest
 from pytest_pveha.run.update.rollout import Rollout
 from pytest_pveha.run.update.turns import Turns
+from pytest_pveha.run.update_steering import Steering, without_scheduling
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.staging.moves import rebalancing
 from pytest_pveha.terms import scenarios

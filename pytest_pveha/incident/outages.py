@@ -10,7 +10,7 @@ from pytest_pveha.incident.deaths import DEATHS, LoggedDeath, deaths
 from pytest_pveha.incident.guests import GuestLogs, Restart
 from pytest_pveha.incident.losses import CLEAN, NodeLoss, losses
 from pytest_pveha.incident.members import Members
-from pytest_pveha.incident.troubles import LoggedTrouble, troubles
+from pytest_pveha.incident.unrelated_errors import LoggedTrouble, troubles
 from pytest_pveha.terms import tasks
 from pytest_pveha.terms.ha_timers import RECOVERED, ROUND
 

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from markupsafe import Markup
 
 from pytest_pveha import __version__
-from pytest_pveha.errors import printable
+from pytest_pveha.base.errors import printable
 from pytest_pveha.incident import text
 from pytest_pveha.incident.boots import Bounds
 from pytest_pveha.incident.outages import Incident, PastOutage

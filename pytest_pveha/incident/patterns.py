@@ -1,4 +1,4 @@
-"""The log lines that tell of an outage: the bad news of ``observe.logs.news``, and the ordinary lines around it.
+"""The log lines that tell of an outage: those of ``observe.logs.bad_log_lines``, and the ordinary ones around them.
 
 Sources: pve-ha-manager 4.0 to 5.2 (watchdog-mux.c, LRM.pm, Manager.pm, NodeStatus.pm), pve-manager (VZDump.pm; 9.2,
 API2/Nodes.pm), qemu-server 9 (QemuServer.pm), pve-container 6.1 (LXC.pm), pve-cluster 9.1 (pmxcfs.c), chrony
@@ -11,8 +11,8 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from pytest_pveha.handles.nodes.logs import OURS
+from pytest_pveha.observe.logs.bad_log_lines import HEADLINES, Headline
 from pytest_pveha.observe.logs.journals import AFTER_FAULTS, BEFORE_FAULT
-from pytest_pveha.observe.logs.news import HEADLINES, Headline
 from pytest_pveha.terms import tasks
 
 MARK = "journalctl"
@@ -209,7 +209,7 @@ _SIGNS = (
     Headline("memory-pressure", "it was short of memory", ("systemd-journald",), r"^Under memory pressure", at_least=3),
     Headline("vm-silent", "a VM's process didn't respond", ("pvestatd",), r"^VM \d+ qmp command failed .*timeout"),
 )
-"""Bad news that only this command reads. A line of these kinds doesn't count as one of ``observe.logs.news``."""
+"""Bad news that only this command reads. Such a line doesn't count as one of ``observe.logs.bad_log_lines``."""
 
 _KINDS = (
     *OF_GUESTS,

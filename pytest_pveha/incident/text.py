@@ -9,7 +9,7 @@ from pytest_pveha.incident.guests import Restart
 from pytest_pveha.incident.losses import KINDS, NodeLoss
 from pytest_pveha.incident.outages import Incident, OutageStep, PastOutage
 from pytest_pveha.incident.patterns import meaning
-from pytest_pveha.incident.troubles import OF_STORAGES, LoggedTrouble
+from pytest_pveha.incident.unrelated_errors import OF_STORAGES, LoggedTrouble
 from pytest_pveha.terms.durations import length, span
 
 BOOT_UNSEEN = "Logs show a guest's start, but not its boot. So they can prove a missed RTO, but not a met one."

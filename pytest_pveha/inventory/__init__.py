@@ -7,7 +7,7 @@ keys, their meanings, and the consent belong here. It imports no other layer.
 from pytest_pveha.inventory.consent import consent_refusal, consent_refusals, grants, node_digest, production_refusal
 from pytest_pveha.inventory.load import InventoryFile, load
 from pytest_pveha.inventory.model import Inventory
-from pytest_pveha.inventory.people import FAULT_KINDS
+from pytest_pveha.inventory.responsibility import FAULT_KINDS
 from pytest_pveha.inventory.schema import json_schema
 from pytest_pveha.inventory.secrets import SecretRef
 from pytest_pveha.inventory.simulated import simulator_spec

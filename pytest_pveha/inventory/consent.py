@@ -6,7 +6,7 @@ from hashlib import sha256
 
 from pytest_pveha.inventory.document import shown
 from pytest_pveha.inventory.load import InventoryFile
-from pytest_pveha.inventory.people import FAULT_KINDS, Consent
+from pytest_pveha.inventory.responsibility import FAULT_KINDS, Consent
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.production import MODES, TEST_GUESTS, exceeds
 from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT, OF_UPDATES, PURPOSES, UPDATE, includes, includes_scope

@@ -18,7 +18,8 @@ from ruamel.yaml import YAML
 from ruamel.yaml.error import YAMLError
 from ruamel.yaml.nodes import MappingNode, Node, ScalarNode, SequenceNode
 
-from pytest_pveha.errors import InventoryError
+from pytest_pveha.base.errors import InventoryError
+from pytest_pveha.base.whole_files import encoding_of
 from pytest_pveha.inventory.corrections import (
     Correction,
     decimal_comma,
@@ -29,7 +30,6 @@ from pytest_pveha.inventory.corrections import (
     split,
 )
 from pytest_pveha.terms.site_size import SUPPORTED
-from pytest_pveha.whole_files import encoding_of
 
 MAX_BYTES = 512 * 1024
 """Largest accepted inventory. One of 32 nodes and 1,000 guests, fully described, has 310 KiB and takes 1.3 s."""

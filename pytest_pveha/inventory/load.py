@@ -12,14 +12,14 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from pytest_pveha import extensions
-from pytest_pveha.errors import InventoryError
+from pytest_pveha.base import extensions
+from pytest_pveha.base.errors import InventoryError
+from pytest_pveha.inventory.cross_checks import broken_rules
 from pytest_pveha.inventory.document import Document, InventoryFinding, Where, parse, read
-from pytest_pveha.inventory.findings import findings
 from pytest_pveha.inventory.model import Inventory
-from pytest_pveha.inventory.people import CLOSED_NETWORK, COPY_NETWORK
-from pytest_pveha.inventory.rules import broken_rules
+from pytest_pveha.inventory.responsibility import CLOSED_NETWORK, COPY_NETWORK
 from pytest_pveha.inventory.selected_guests import applied, listed, selectors, with_corrected_entries
+from pytest_pveha.inventory.validation_errors import findings
 from pytest_pveha.inventory.workload import Guest
 from pytest_pveha.terms.consent_guests import ConsentGuests
 from pytest_pveha.terms.found_guests import OFF, Found

@@ -10,7 +10,7 @@ from pytest_pveha.inventory.base import Block
 from pytest_pveha.inventory.cluster import Cluster, QuorumDevice, SiteBlock
 from pytest_pveha.inventory.hardware import Feed, Network, Node, Switch
 from pytest_pveha.inventory.own_guests import OwnGuests
-from pytest_pveha.inventory.people import Consent, Evidence, Organisation
+from pytest_pveha.inventory.responsibility import Consent, Evidence, Organisation
 from pytest_pveha.inventory.simulated import Simulator
 from pytest_pveha.inventory.standby import Standby
 from pytest_pveha.inventory.storage import Backup, Ceph, Replication, SharedStorage

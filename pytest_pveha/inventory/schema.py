@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final, get_args, get_origin
 from pydantic import TypeAdapter
 from pydantic.json_schema import models_json_schema
 
-from pytest_pveha import extensions
+from pytest_pveha.base import extensions
 from pytest_pveha.inventory.base import Block, meaning
 from pytest_pveha.inventory.driver import Bmc, Driver, Pdu
 from pytest_pveha.inventory.model import Inventory

@@ -15,10 +15,10 @@ from pydantic import GetCoreSchemaHandler, GetJsonSchemaHandler
 from pydantic.json_schema import JsonSchemaValue
 from pydantic_core import CoreSchema, core_schema
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import InventoryError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import InventoryError
+from pytest_pveha.base.site_commands import SECRET_VARIABLES, run_command
 from pytest_pveha.inventory.document import shown
-from pytest_pveha.site_commands import SECRET_VARIABLES, run_command
 
 FORMS: Final = "env:NAME, file:PATH (mode 0600) or cmd:COMMAND"
 COMMAND_SECONDS: Final = 30.0

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from pytest_pveha.inventory.model import Inventory
-from pytest_pveha.inventory.people import Consent
+from pytest_pveha.inventory.responsibility import Consent
 from pytest_pveha.inventory.values import is_guest_id, is_selector
 from pytest_pveha.inventory.workload import FindGuests, Guest, GuestRule, Probe
 from pytest_pveha.terms.consent_guests import NAME

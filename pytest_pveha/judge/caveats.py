@@ -11,7 +11,7 @@ from pytest_pveha.terms.come_back import NOTHING_UNDER_HA
 from pytest_pveha.terms.verdicts import COME_BACK, Outcome
 
 IN_PART: Final = Outcome.IN_PART.value
-"""It is stored in verdicts and records. ``results/report/results.py`` has the words that people read."""
+"""It is stored in verdicts and records. ``results/report/result_texts.py`` has the words that people read."""
 
 
 class Caveat(StrEnum):

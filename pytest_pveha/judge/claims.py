@@ -3,7 +3,7 @@
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from pytest_pveha.errors import Inconclusive, NothingToMeasure
+from pytest_pveha.base.errors import Inconclusive, NothingToMeasure
 from pytest_pveha.judge.measured import Comparison, Measured, compare
 from pytest_pveha.judge.measures.downtimes import judge_downtime
 from pytest_pveha.judge.outages import OUTAGE_MEASURES, only_its_process_returned

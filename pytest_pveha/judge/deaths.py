@@ -7,12 +7,12 @@ import sys
 from itertools import groupby, zip_longest
 from typing import NamedTuple
 
-from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.incident import begin_of
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.intervals import changes
 from pytest_pveha.judge.measured import seconds_up
 from pytest_pveha.judge.outages import away_by
 from pytest_pveha.judge.records import TestFacts, known
+from pytest_pveha.judge.tested_fault import begin_of
 from pytest_pveha.logbook.kinds import Samples
 
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha import errors
+from pytest_pveha.base import errors
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.logbook.kinds import TestClose
 from pytest_pveha.terms import left_out

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.measures.durations import recovery
 from pytest_pveha.judge.phases import first_start
 from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts

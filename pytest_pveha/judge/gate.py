@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.judge import recorded
+from pytest_pveha.judge import recorded_findings
 from pytest_pveha.judge.endings import DIRTY
 from pytest_pveha.judge.one_test import causes_of, verdict_on
-from pytest_pveha.judge.recorded import NOT_THERE
+from pytest_pveha.judge.recorded_findings import NOT_THERE
 from pytest_pveha.judge.records import RunFacts
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.logbook.kinds import GateCheck
@@ -47,9 +47,9 @@ def judge_gate(facts: RunFacts, levels: Levels) -> JudgedTest | None:
     if not applicable:  # a gate that has checked nothing must not pass
         applicable = facts.gates
 
-    findings = recorded.of_checks(applicable, levels)
-    other_findings = recorded.of_checks(facts.other_checks, levels)
-    undecided = recorded.untold(other_findings)
+    findings = recorded_findings.of_checks(applicable, levels)
+    other_findings = recorded_findings.of_checks(facts.other_checks, levels)
+    undecided = recorded_findings.untold(other_findings)
     for finding in other_findings:
         if finding not in undecided:
             findings.append(finding)
@@ -97,7 +97,7 @@ def judge_end(facts: RunFacts, earlier: Sequence[JudgedTest], levels: Levels) ->
         ready = facts.left.ready
         if ready is not None:
             check = GateCheck("ready", _END_TITLE, ready.answer, ready.saw, findings=ready.findings)
-            findings += recorded.of_check(check)
+            findings += recorded_findings.of_check(check)
         findings = levels.of([*findings, *facts.left.findings])
     findings += levels.of(facts.left_down)
 

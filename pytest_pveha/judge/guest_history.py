@@ -12,10 +12,10 @@ from pytest_pveha.judge.measured import seconds_down
 from pytest_pveha.judge.outages import LASTING, NOTICED, asked_by, outages_of, readdressed, seen_down, timing_probes
 from pytest_pveha.judge.records import SECOND, TestFacts
 from pytest_pveha.logbook.kinds import NEVER, Seen
-from pytest_pveha.terms.changes import OTHERS, Change, ChangeAuthor, ChangeClues, who_did
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement, node_in, seen_name
 from pytest_pveha.terms.tasks import ChangeKind, PveTask
+from pytest_pveha.terms.who_changed import OTHERS, Change, ChangeAuthor, ChangeClues, who_did
 
 MOVING: Final = ("migrate", "relocate")
 """States in which HA moves a service. Meanwhile a VM has a process on both nodes."""

@@ -10,7 +10,7 @@ from pytest_pveha.judge import (
     fault_findings,
     lost_network,
     own_silences,
-    recorded,
+    recorded_findings,
     rules,
     slow_phase,
     stand_ins,
@@ -23,7 +23,7 @@ from pytest_pveha.judge.claims import NOT_WATCHED, ClaimVerdict, evaluate
 from pytest_pveha.judge.forecasts import checked, missed
 from pytest_pveha.judge.measures.harm import violations
 from pytest_pveha.judge.phases import phases
-from pytest_pveha.judge.recorded import NOT_THERE
+from pytest_pveha.judge.recorded_findings import NOT_THERE
 from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.rules.harm_found_by_audits import harm_found_by_audits
 from pytest_pveha.judge.stored_tests import JudgedTest
@@ -188,7 +188,7 @@ def _not_applicable(test: TestFacts, why: Finding) -> JudgedTest:
     warnings: list[Finding] = []
     if why.code == RULED_OUT.name:
         for audit in test.audits:
-            warnings += [finding for finding in recorded.of_audit(audit) if not finding.counts]
+            warnings += [finding for finding in recorded_findings.of_audit(audit) if not finding.counts]
     return replace(verdict, findings=(*verdict.findings, *warnings))
 
 
@@ -237,7 +237,7 @@ def _judge_audits(test: TestFacts, levels: Levels) -> tuple[TestFacts, list[Find
     audits = []
     all_findings = []
     for audit in test.audits:
-        findings = levels.of(recorded.of_audit(audit))
+        findings = levels.of(recorded_findings.of_audit(audit))
         answer = answer_by_verdict.get(_verdict_of(findings), "cant_tell")
         audits.append(replace(audit, answer=answer))
         all_findings += findings
@@ -301,7 +301,9 @@ def _collect_findings(
         findings += fault_findings.of_effect(test, fault)
     for expectation in test.expects:
         if not expectation.topic:  # an expectation with a topic counts only for the tests that claim the topic
-            findings += [own_silences.doubted(test, finding) for finding in recorded.of_expectation(expectation)]
+            findings += [
+                own_silences.doubted(test, finding) for finding in recorded_findings.of_expectation(expectation)
+            ]
     findings += audit_findings
     findings += _findings_of(_missed_claims(claims, audit_findings))
     findings += _journal_damage(test)

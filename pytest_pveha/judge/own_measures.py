@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from pytest_pveha.extensions import usable
+from pytest_pveha.base.extensions import usable
 from pytest_pveha.judge.registry import MEASURES, MODULES
 from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import ClaimLine

@@ -8,12 +8,12 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.incident import begin_of, effect_of
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.measured import seconds_down
 from pytest_pveha.judge.measures.durations import recovery
 from pytest_pveha.judge.records import FaultRecord, TestFacts, strings
 from pytest_pveha.judge.stored_tests import PHASES, Phase
+from pytest_pveha.judge.tested_fault import begin_of, effect_of
 from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.terms.expectations import WHOLE_QUORUM
 from pytest_pveha.terms.placement import Placement, node_in, seen_name

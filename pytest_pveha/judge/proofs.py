@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from pytest_pveha.judge.records import FaultRecord, RunFacts, TestFacts, mapping
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.watched_update import reboots
+from pytest_pveha.logbook.json_models import Shape, model
 from pytest_pveha.logbook.kinds import EarlierProof
-from pytest_pveha.logbook.shape import Shape, model
 from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.updates import CLEAN
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.claims import evaluate
 from pytest_pveha.judge.measures import rebuilds
 from pytest_pveha.judge.measures.rebuilds import BEFORE, DEGRADED, REBUILDING, Writes, rebuild_of, writes_in

@@ -1,4 +1,4 @@
-"""The journal's facts, grouped by run, test and fault. ``judge.gathering`` fills these records.
+"""The journal's facts, grouped by run, test and fault. ``judge.lines_to_records`` fills these records.
 
 A *streak* (``Samples``) is a series of equal answers of one probe.
 """

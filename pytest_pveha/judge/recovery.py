@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, replace
 from math import ceil, inf
 from typing import Any, Final
 
-from pytest_pveha.judge import crowding
-from pytest_pveha.judge.needs import Needs, are_kept_apart
+from pytest_pveha.judge import boot_contention
+from pytest_pveha.judge.guest_dependencies import Needs, are_kept_apart
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED
 from pytest_pveha.judge.stored_come_back import ComeBack, GuestComeBack, InTime
 from pytest_pveha.logbook.kinds import GuestOutlook, RecoveryTimes, Timed
@@ -163,7 +163,7 @@ class GuestRecovery:
     def stretch(self) -> float:
         """The seconds by which its boot may be longer, because other or more guests start with it than when timed."""
         boot = self.boot
-        load = crowding.load_of(self.boot)
+        load = boot_contention.load_of(self.boot)
         if load is not None and self.outlook.delay is not None:
             return max(0.0, self.outlook.delay - load.delay)
         if boot is None or not boot.starts_together:
@@ -385,16 +385,16 @@ def with_neighbours(guests: Iterable[GuestRecovery]) -> Iterator[GuestRecovery]:
     failing_with = grouped((guest for guest in guests if guest.outlook.restarts), lambda guest: guest.outlook.home)
     for guest in guests:
         outlook = guest.outlook
-        load = crowding.load_of(guest.boot)
+        load = boot_contention.load_of(guest.boot)
         delay = None
         if load is not None and outlook.home and outlook.starts_together:
             others = [_load(other.boot) for other in failing_with.get(outlook.home, ()) if other is not guest]
-            delay = crowding.delay(load.own, others, outlook.starts_together - 1)
+            delay = boot_contention.delay(load.own, others, outlook.starts_together - 1)
         yield replace(guest, outlook=replace(outlook, delay=delay))
 
 
 def _load(boot: Timed | None) -> float:
-    if load := crowding.load_of(boot):
+    if load := boot_contention.load_of(boot):
         return load.own
     return boot.high if boot else inf
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.measures.restores import restore_time, tier_restore, tier_restore_time
 from pytest_pveha.judge.records import RunFacts, strings
 from pytest_pveha.judge.stored_tests import JudgedTest

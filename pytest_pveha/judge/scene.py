@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge.intervals import changes
 from pytest_pveha.judge.records import TestFacts

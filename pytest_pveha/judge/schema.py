@@ -6,7 +6,7 @@ from types import NoneType, UnionType
 from typing import Annotated, Any, Final, Literal, Union, get_args, get_origin
 
 from pytest_pveha.judge.stored_verdict import Verdict
-from pytest_pveha.logbook.shape import Published, keys_of
+from pytest_pveha.logbook.json_models import Published, keys_of
 from pytest_pveha.terms.finding import VERDICTS_OF_FINDINGS, Finding
 
 _SIMPLE: Final = {str: "string", bool: "boolean", int: "integer", float: "number"}

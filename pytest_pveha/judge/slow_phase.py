@@ -4,12 +4,12 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.claims import place_of_limit
-from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measures.durations import recovery
 from pytest_pveha.judge.phases import Reassignment, first_start, reassigned
 from pytest_pveha.judge.records import SECOND, TestFacts
+from pytest_pveha.judge.tested_fault import begin_of, effect_of
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.placement import Placement

@@ -4,8 +4,8 @@ from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge.intervals import Span, touches
 from pytest_pveha.judge.records import RunFacts, TestFacts
 from pytest_pveha.logbook.kinds import NEVER
-from pytest_pveha.terms.changes import PEOPLE
 from pytest_pveha.terms.tasks import HARD_STOPS, POWER_OFF, ChangeKind, task_type
+from pytest_pveha.terms.who_changed import PEOPLE
 
 
 def stopped_by_others(facts: RunFacts, test: TestFacts, sid: str, moment: Span) -> bool:

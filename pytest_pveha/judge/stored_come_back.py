@@ -6,8 +6,8 @@ from enum import StrEnum
 from typing import Annotated
 
 from pytest_pveha.judge.stored_tests import CANT_TELL
+from pytest_pveha.logbook.json_models import AnyObject, Omitted, Published, Shape, model
 from pytest_pveha.logbook.kinds import Timed
-from pytest_pveha.logbook.shape import AnyObject, Omitted, Published, Shape, model
 
 Amount = Annotated[int, Published(type="number")]
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 from typing import Annotated, Final, Literal, get_args
 
 from pytest_pveha.judge.measured import Comparison
+from pytest_pveha.logbook.json_models import AnyObject, Later, Omitted, Published, Shape, Unwritten, model
 from pytest_pveha.logbook.kinds import TakeoverTurn
-from pytest_pveha.logbook.shape import AnyObject, Later, Omitted, Published, Shape, Unwritten, model
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.figures import error_bounds, quantity, span
 from pytest_pveha.terms.finding import Finding

@@ -12,8 +12,8 @@ from typing import Annotated, Final
 
 from pytest_pveha.judge.stored_come_back import ComeBack
 from pytest_pveha.judge.stored_tests import CANT_TELL, JudgedTest
+from pytest_pveha.logbook.json_models import AnyObject, Later, Omitted, Published, Shape, Unwritten, model
 from pytest_pveha.logbook.kinds import ForecastGuest, GateCheck, NodeUpdate, RecordedApproval, UpdatedSoftware
-from pytest_pveha.logbook.shape import AnyObject, Later, Omitted, Published, Shape, Unwritten, model
 from pytest_pveha.terms.durations import elapsed
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.levels import OF_UPDATE

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import zip_longest
 
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.outages import observed
 from pytest_pveha.judge.phases import zero_of
 from pytest_pveha.judge.rebuild_timeline import RebuildTimeline, rebuild_timeline

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from pytest_pveha.judge import recorded
+from pytest_pveha.judge import recorded_findings
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.logbook.kinds import RunOpen, Trial
 from pytest_pveha.terms.finding import Finding, define, some
@@ -75,7 +75,7 @@ def _place(result: Trial) -> tuple[str, ...]:
 
 def ungranted(opened: RunOpen) -> list[tuple[str, Finding]]:
     """Return the trials that the consent has left out, each with that reason."""
-    rows = recorded.left_out(opened, "not_asked")
+    rows = recorded_findings.left_out(opened, "not_asked")
     kinds = (GUEST_TRIALS, NETWORK_TRIALS, CABLE_TRIALS)
     return [(name, why) for name, _, why in rows if why.fields.get("kind") in kinds]
 

@@ -13,7 +13,7 @@ from pytest_pveha.judge import (
     endings,
     fault_findings,
     production,
-    recorded,
+    recorded_findings,
     trials,
     updated_versions,
     watched_update,
@@ -22,11 +22,11 @@ from pytest_pveha.judge.alerts import QUESTION, alert_findings, alerted, unprove
 from pytest_pveha.judge.ceph_stalls import ceph_stalls
 from pytest_pveha.judge.come_back import ComingBack
 from pytest_pveha.judge.gate import guests_then_and_now, judge_end, judge_gate, why_not_ready
-from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.guest_outages import guest_outages
 from pytest_pveha.judge.guest_stops import guest_stops
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.one_test import ABSENT, causes_of, judged, left_out, verdict_on
-from pytest_pveha.judge.recorded import NOT_THERE
+from pytest_pveha.judge.recorded_findings import NOT_THERE
 from pytest_pveha.judge.records import RunFacts
 from pytest_pveha.judge.restores import restores
 from pytest_pveha.judge.stored_tests import JudgedTest
@@ -44,7 +44,7 @@ from pytest_pveha.judge.tested_nodes import NO_TURN, node_verdicts
 from pytest_pveha.judge.time_spent import spent
 from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.kinds import Draw, RecordedApproval, SnapshotLine
-from pytest_pveha.logbook.rules import UNNUMBERED
+from pytest_pveha.logbook.rules_version import UNNUMBERED
 from pytest_pveha.terms import scenarios, verdicts
 from pytest_pveha.terms.finding import Finding, in_words
 from pytest_pveha.terms.found_guests import guest_changes
@@ -172,7 +172,7 @@ def _worst_verdict(tests: Sequence[JudgedTest], run_findings: Sequence[Finding])
 def _unselected_tests(facts: RunFacts) -> list[tuple[str, Finding]]:
     """Return the id of each test that wasn't selected for this run, with the reason."""
     unselected = []
-    for test_id, _title, reason in recorded.left_out(facts.opened, "not_selected"):
+    for test_id, _title, reason in recorded_findings.left_out(facts.opened, "not_selected"):
         unselected.append((test_id, replace(reason, headline=f"not selected: {reason.headline}")))
     return unselected
 
@@ -193,11 +193,11 @@ def _unproven_parts(
     unproven.extend(_unproven_measures(tests).items())
     if alerts is not None:
         unproven.extend(unproven_alerts(alerts))
-    for finding in recorded.untold(recorded.of_checks(facts.other_checks, levels)):
+    for finding in recorded_findings.untold(recorded_findings.of_checks(facts.other_checks, levels)):
         unproven.append((GATE, finding))
     unproven.extend(_absent_parts(facts))
     unproven.extend(trials.ungranted(facts.opened))
-    for test_id, _title, reason in recorded.left_out(facts.opened, "not_asked"):
+    for test_id, _title, reason in recorded_findings.left_out(facts.opened, "not_asked"):
         if reason.code == RESET_NOT_GRANTED.name:
             unproven.append((test_id, reason))
     for finding in facts.opened.without_turn:
@@ -358,7 +358,7 @@ def _tests_not_run(facts: RunFacts, why_not_run: Finding) -> list[JudgedTest]:
             already_judged.add(test_id)
             results.append(verdict_on(test_id, title, [why_not_run]))
     for key, verdict in _LEFT_OUT_VERDICTS.items():
-        for test_id, title, reason in recorded.left_out(facts.opened, key):
+        for test_id, title, reason in recorded_findings.left_out(facts.opened, key):
             if test_id not in already_judged:
                 already_judged.add(test_id)
                 results.append(left_out(test_id, title, verdict, replace(reason, level="unknown")))
@@ -384,4 +384,4 @@ def _gate_refused_all_faults(facts: RunFacts, gate: JudgedTest, levels: Levels) 
     """Return whether the run has no fault, and a check that can refuse faults didn't pass."""
     if facts.faults or gate.verdict not in ("rejected", "inconclusive"):
         return False
-    return any(finding.counts for finding in recorded.of_checks(facts.gates, levels))
+    return any(finding.counts for finding in recorded_findings.of_checks(facts.gates, levels))

@@ -19,12 +19,12 @@ from pytest_pveha.judge.records import SECOND, RunFacts, TestFacts
 from pytest_pveha.judge.stored_verdict import UpdateMove, UpdateReboot, WatchedUpdate
 from pytest_pveha.logbook.kinds import NEVER, Seen, TaskRecord
 from pytest_pveha.terms import durations
-from pytest_pveha.terms.changes import SLACK
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement, seen_name
 from pytest_pveha.terms.tasks import MIGRATIONS, STOP_ALL
 from pytest_pveha.terms.updates import CLEAN, RESET, UNKNOWN, UPDATE
+from pytest_pveha.terms.who_changed import SLACK
 
 FAILED: Final = define(
     "update-failed",

@@ -26,8 +26,9 @@ from typing import Any, BinaryIO, Final, NoReturn
 
 from pydantic_core import from_json
 
-from pytest_pveha.clock import Clock
-from pytest_pveha.errors import EvidenceError, SiteBusy, Unrecorded
+from pytest_pveha.base.clock import Clock
+from pytest_pveha.base.errors import EvidenceError, SiteBusy, Unrecorded
+from pytest_pveha.base.whole_files import LARGEST, sync_folder
 from pytest_pveha.logbook import upgrade
 from pytest_pveha.logbook.kinds import KINDS, LineData, Note, RunOpen
 from pytest_pveha.logbook.kinds import Write as Write
@@ -35,8 +36,7 @@ from pytest_pveha.logbook.line import Line as Line
 from pytest_pveha.logbook.line import canonical_json as canonical_json
 from pytest_pveha.logbook.line import digest as digest
 from pytest_pveha.logbook.line import with_sum
-from pytest_pveha.logbook.rules import RULES
-from pytest_pveha.whole_files import LARGEST, sync_folder
+from pytest_pveha.logbook.rules_version import RULES
 
 log = logging.getLogger(__name__)
 

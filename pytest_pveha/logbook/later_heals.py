@@ -7,12 +7,12 @@ into its own journal, until one of them closes it.
 from pathlib import Path
 from typing import Final
 
-from pytest_pveha.clock import Clock
-from pytest_pveha.errors import EvidenceError, Unrecorded
+from pytest_pveha.base.clock import Clock
+from pytest_pveha.base.errors import EvidenceError, Unrecorded
+from pytest_pveha.base.sealed_folders import CHANGES, JOURNAL, is_sealed
 from pytest_pveha.logbook.journal import Journal, Line, of_kind, read
 from pytest_pveha.logbook.kinds import Note, RunClose
 from pytest_pveha.logbook.open_runs import waits_for_proof
-from pytest_pveha.terms.sealed import CHANGES, JOURNAL, is_sealed
 
 HEALS: Final = "heals"
 """The folder beside a site's runs."""

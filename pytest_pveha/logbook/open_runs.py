@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
-from pytest_pveha.errors import EvidenceError, Unrecorded
+from pytest_pveha.base.errors import EvidenceError, Unrecorded
+from pytest_pveha.base.whole_files import sync_folder, write_whole
 from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import (
     AuditLine,
@@ -24,10 +25,9 @@ from pytest_pveha.logbook.kinds import (
     FaultPlan,
     OfferLine,
 )
-from pytest_pveha.logbook.private import private_directory
+from pytest_pveha.logbook.private_files import private_directory
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.move_harm import LEFT_DOWN, UNHEARD
-from pytest_pveha.whole_files import sync_folder, write_whole
 
 _STATES: Final = {
     FaultInject.KIND: "injected",

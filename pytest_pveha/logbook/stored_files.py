@@ -4,10 +4,10 @@ import json
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha.errors import EvidenceError
+from pytest_pveha.base.errors import EvidenceError
+from pytest_pveha.base.sealed_folders import JOURNAL, RECORD
 from pytest_pveha.logbook import upgrade
-from pytest_pveha.logbook.rules import UNNUMBERED, rules_of
-from pytest_pveha.terms.sealed import JOURNAL, RECORD
+from pytest_pveha.logbook.rules_version import UNNUMBERED, rules_of
 
 
 def stored_verdict(run_dir: Path) -> dict[str, Any]:

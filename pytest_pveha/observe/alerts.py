@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from pytest_pveha.clock import SECOND, Clock, Instant, Task
-from pytest_pveha.errors import EvidenceError, PvehaError
+from pytest_pveha.base.clock import SECOND, Clock, Instant, Task
+from pytest_pveha.base.errors import EvidenceError, PvehaError
 from pytest_pveha.handles.monitoring import Alert, Monitoring
 from pytest_pveha.logbook.journal import Write
 from pytest_pveha.logbook.kinds import NEVER, AlertEnd, AlertLine, AlertsOpen, AlertsRead

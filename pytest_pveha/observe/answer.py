@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
-from pytest_pveha.errors import NoProxmox
+from pytest_pveha.base.errors import NoProxmox
 from pytest_pveha.terms.finding import Code, Finding, in_words
 
 Verdict = Literal["yes", "no", "cant_tell", "not_there"]

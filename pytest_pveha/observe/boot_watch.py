@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from functools import cache
 from typing import Final
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import AuthRefused, CantTell, NotMet
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import AuthRefused, CantTell, NotMet
 from pytest_pveha.handles.guests import guest_system
 from pytest_pveha.handles.guests.agent import NO_AGENT, AgentAway, AgentForbids, CannotRun, Inside
 from pytest_pveha.handles.guests.guest_containers import container_names
@@ -16,9 +16,9 @@ from pytest_pveha.handles.guests.guest_sockets import TCP, Listening, linux_sock
 from pytest_pveha.handles.guests.guest_units import State, Unit, systemd_units, windows_services
 from pytest_pveha.logbook.kinds import BootLine, Services
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, yes
-from pytest_pveha.observe.comparison import STEADY, Addresses, Comparison, Steadiness
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.offer_comparison import STEADY, Addresses, Comparison, Steadiness
 from pytest_pveha.observe.offers import GUEST_TIMEOUT, Offer
 from pytest_pveha.terms.autostart import units_among
 from pytest_pveha.terms.lists import listed, named_ports

@@ -2,8 +2,8 @@
 
 from contextlib import suppress
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import FRESH, Manager
 from pytest_pveha.observe.observer import Observer
 

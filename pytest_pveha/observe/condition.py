@@ -6,12 +6,12 @@ from functools import wraps
 from string import Formatter
 from typing import Any
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, NoProxmox, NotMet, NotThere, SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import CantTell, NoProxmox, NotMet, NotThere, SiteError
+from pytest_pveha.base.passes import no_pass
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.answer import Answer, Verdict, cant_tell, not_there, yes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import no_pass
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.expectations import NOT_MET, never_met, not_met, not_seen
 from pytest_pveha.terms.finding import Code, Premise, carrying, define

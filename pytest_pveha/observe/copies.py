@@ -5,8 +5,9 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from typing import NoReturn
 
-from pytest_pveha.clock import READ, SECOND, Deadline, Instant
-from pytest_pveha.errors import NotMet, PreflightRefused, SiteError
+from pytest_pveha.base.clock import READ, SECOND, Deadline, Instant
+from pytest_pveha.base.errors import NotMet, PreflightRefused, SiteError
+from pytest_pveha.base.passes import is_planning, once_per_pass
 from pytest_pveha.handles.backup import neighbour
 from pytest_pveha.handles.backup.backups import LOCKED, Backup
 from pytest_pveha.handles.backup.closed_network import ClosedBridges, connected_nics, joined, leaks, unplugged
@@ -25,14 +26,13 @@ from pytest_pveha.handles.guests import guest_process
 from pytest_pveha.handles.guests.agent import NO_AGENT, AgentAway
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.guests.guest_devices import has_agent
-from pytest_pveha.handles.network.services import Cards
+from pytest_pveha.handles.network.used_servers import Cards
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe import limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import Offer
-from pytest_pveha.passes import is_planning, once_per_pass
 from pytest_pveha.terms.expectations import COPY_BOOTS, COPY_RUNS
 from pytest_pveha.terms.finding import carrying, define
 from pytest_pveha.terms.guest_id import GuestId

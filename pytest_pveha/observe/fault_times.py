@@ -1,6 +1,6 @@
 """The incident that conditions are about: since when journals count, and when the fault was injected."""
 
-from pytest_pveha.clock import SECOND, Clock
+from pytest_pveha.base.clock import SECOND, Clock
 
 Moments = tuple[float, int]
 """``since`` and ``broken_at`` of an incident."""

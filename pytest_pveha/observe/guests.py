@@ -1,6 +1,6 @@
 """Conditions about one guest: where it runs, and whether HA has started it again or left it alone."""
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe import ha, limits, progress

@@ -4,8 +4,8 @@ from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import UnknownCertificate
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import UnknownCertificate
 from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
@@ -17,14 +17,14 @@ from pytest_pveha.observe.condition import Condition, each_of, expectation, of_h
 from pytest_pveha.observe.ha_journals import HaRefusals as HaRefusals
 from pytest_pveha.observe.ha_journals import find_in_journals as find_in_journals
 from pytest_pveha.observe.observer import Observer, with_manager
-from pytest_pveha.observe.state.traces import read_tasks
+from pytest_pveha.observe.state.activity_traces import read_tasks
 from pytest_pveha.terms import ha_timers
-from pytest_pveha.terms.changes import Change, ChangeClues, who_did
 from pytest_pveha.terms.counts import counted, guests_are
 from pytest_pveha.terms.expectations import GUESTS_RESPOND, WHOLE_QUORUM
 from pytest_pveha.terms.finding import Premise, define
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.tasks import ChangeKind
+from pytest_pveha.terms.who_changed import Change, ChangeClues, who_did
 
 PASSING = frozenset({"migrate", "relocate", "request_start", "request_start_balance", "request_stop"})
 """States of an HA service that change by themselves on a healthy site (pve-ha-manager, Manager.pm)."""

@@ -1,7 +1,7 @@
 """Conditions about a node's death and return: it is silent, it was reset, its guests run again."""
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node

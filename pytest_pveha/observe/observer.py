@@ -6,8 +6,9 @@ from dataclasses import dataclass
 from functools import wraps
 from typing import Any, NamedTuple
 
-from pytest_pveha.clock import READ, SECOND, Instant
-from pytest_pveha.errors import EvidenceError, NoProxmox, SiteError
+from pytest_pveha.base.clock import READ, SECOND, Instant
+from pytest_pveha.base.errors import EvidenceError, NoProxmox, SiteError
+from pytest_pveha.base.passes import as_of, no_pass
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.cluster.cluster import Manager, Membership
 from pytest_pveha.handles.guests.guest import Guests
@@ -23,9 +24,8 @@ from pytest_pveha.observe.process_tables import ANEW, UnwatchedEnds, begun
 from pytest_pveha.observe.questions import Contact, Questions
 from pytest_pveha.observe.standstills import Standstills
 from pytest_pveha.observe.state.healed_run import HealedRun
-from pytest_pveha.passes import as_of, no_pass
-from pytest_pveha.terms.changes import Change, ChangeAuthor
 from pytest_pveha.terms.placement import Placement, seen_name
+from pytest_pveha.terms.who_changed import Change, ChangeAuthor
 
 UNSEEN = 10 * SECOND
 """Nanoseconds after which a wait looks at the whole site, whatever it waits for, so that witnesses are asked."""

@@ -6,7 +6,8 @@ from contextlib import suppress
 from dataclasses import dataclass, fields, replace
 from typing import Any, Final
 
-from pytest_pveha.errors import AuthRefused, SiteError
+from pytest_pveha.base.errors import AuthRefused, SiteError
+from pytest_pveha.base.passes import once_per_pass
 from pytest_pveha.handles.guests.agent import AgentAway, CannotRun, Inside
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.guests.guest_containers import DOCKER_UNITS, StartedBy, container_starts
@@ -24,10 +25,9 @@ from pytest_pveha.handles.guests.guest_sockets import (
 from pytest_pveha.handles.guests.guest_system import ProgramFailed
 from pytest_pveha.handles.guests.guest_units import Starts, State, Unit, systemd_units, units_at_once, windows_services
 from pytest_pveha.handles.site import Site
-from pytest_pveha.logbook.shape import Shape, model
-from pytest_pveha.observe.freezes import despite_freeze
+from pytest_pveha.logbook.json_models import Shape, model
+from pytest_pveha.observe.busy_agents import despite_freeze
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import once_per_pass
 from pytest_pveha.terms.autostart import port_name
 
 GUEST_TIMEOUT: Final = 30.0

@@ -1,7 +1,7 @@
 """Ask the operator for what no machine can do, and wait for the answer."""
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, StopAsked
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import CantTell, StopAsked
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.observe.answer import Answer, cant_tell, yes
 from pytest_pveha.observe.condition import Condition, wait_until

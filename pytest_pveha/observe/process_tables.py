@@ -1,6 +1,6 @@
 """Tell a guest's processes apart by their age, also across the times in which nobody reads the process tables."""
 
-from pytest_pveha.clock import READ, SECOND
+from pytest_pveha.base.clock import READ, SECOND
 from pytest_pveha.handles.node import Processes
 from pytest_pveha.handles.site import Site
 

@@ -8,8 +8,8 @@ from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator
 from contextlib import suppress
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import RecentTask
 from pytest_pveha.observe.ceph_facts import ceph_map
 from pytest_pveha.observe.observer import Observer

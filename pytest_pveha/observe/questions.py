@@ -4,8 +4,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
-from pytest_pveha.clock import SECOND, Clock
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND, Clock
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.logbook.journal import Write
 from pytest_pveha.logbook.kinds import AnswerLine, AskLine, Note

@@ -2,8 +2,8 @@
 
 from contextlib import suppress
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node

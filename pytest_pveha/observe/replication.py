@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from pytest_pveha.clock import READ, SECOND
+from pytest_pveha.base.clock import READ, SECOND
 from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from contextlib import suppress
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 
 Tolerate = Callable[[str, Exception], None]
 """Records an error in spite of which the run goes on; see ``Observer.tolerate``."""

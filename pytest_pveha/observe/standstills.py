@@ -8,14 +8,14 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from pytest_pveha.clock import SECOND, suspended_seconds
-from pytest_pveha.errors import PvehaError, Unrecorded
+from pytest_pveha.base.clock import SECOND, suspended_seconds
+from pytest_pveha.base.errors import PvehaError, Unrecorded
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.handles.node import ClockOffset, Node
 from pytest_pveha.handles.nodes.clocks import read_clocks
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.journal import Write
 from pytest_pveha.logbook.kinds import Standstill
-from pytest_pveha.passes import one_pass
 
 SHORTEST: Final = 2.0
 """Seconds from which a standstill counts."""

@@ -4,7 +4,8 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Mapping
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import in_parallel
 from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.guests.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node
@@ -17,7 +18,6 @@ from pytest_pveha.observe import limits
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation, of_handles
 from pytest_pveha.observe.observer import Observer, with_manager
-from pytest_pveha.passes import in_parallel
 from pytest_pveha.terms.guest_id import GuestId
 
 PATIENT = 60.0

@@ -1,7 +1,7 @@
 """Conditions of planned work: a node is empty or has restarted, HA works, guests are home, versions are equal."""
 
-from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import READ, SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.guests.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node

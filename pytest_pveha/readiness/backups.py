@@ -8,8 +8,8 @@ from contextlib import suppress
 from ipaddress import ip_address
 from itertools import pairwise
 
-from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import READ, SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.backup.backups import NOT_OWNER, WRONG_KEY, Backups
 from pytest_pveha.handles.backup.isolation import disks_left_out
 from pytest_pveha.handles.backup.job_schedules import JOB_LASTS, allowed_ages, jobs_of

@@ -1,13 +1,13 @@
 """The check that the nodes' BMCs respond. One that hangs after a boot can neither fence its node nor switch it on."""
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import AuthRefused, SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import AuthRefused, SiteError
 from pytest_pveha.handles.bmc import PowerOnly
 from pytest_pveha.handles.fence_path import lacks_agent
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.identity import BMC
+from pytest_pveha.observe.site_facts.bmc_identity import BMC
 from pytest_pveha.readiness.check import check_of_nodes, guard
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.packages import FENCE_PACKAGE

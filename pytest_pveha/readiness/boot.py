@@ -6,9 +6,9 @@ node. Their findings concern only the faults that take that node down.
 
 from collections.abc import Callable, Iterable
 
-from pytest_pveha.clock import READ, Deadline
+from pytest_pveha.base.clock import READ, Deadline
 from pytest_pveha.handles.guests.guest import Nodes
-from pytest_pveha.handles.network.card_names import lost_cards
+from pytest_pveha.handles.network.nic_names import lost_cards
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes import boot
 from pytest_pveha.observe.answer import Answer, unless, yes

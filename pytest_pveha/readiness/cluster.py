@@ -8,8 +8,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from ipaddress import ip_address
 
-from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import READ, SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.cluster.cluster import FRESH, GuestRow, Manager
 from pytest_pveha.handles.cluster.ha_homes import kept_away, strangers
@@ -20,7 +20,7 @@ from pytest_pveha.observe.ha import quorum_whole
 from pytest_pveha.observe.observer import Observer, with_manager
 from pytest_pveha.observe.quorum import links_down
 from pytest_pveha.readiness.check import check, check_of_nodes, needs_proxmox
-from pytest_pveha.readiness.responding import not_responding
+from pytest_pveha.readiness.probe_once import not_responding
 from pytest_pveha.terms.come_back import PROCESS_ONLY
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import Finding, define

@@ -6,7 +6,7 @@ from pytest_pveha.handles.guests.guest import ClusteredService
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check, needs_proxmox
-from pytest_pveha.readiness.responding import not_responding
+from pytest_pveha.readiness.probe_once import not_responding
 from pytest_pveha.terms.finding import Finding
 
 

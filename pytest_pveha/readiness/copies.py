@@ -3,16 +3,16 @@
 ``copy.of`` is the original guest, and ``copy.original`` is its node and process as they were before the restore.
 """
 
-from pytest_pveha.clock import SECOND, Clock
-from pytest_pveha.errors import AuthRefused
+from pytest_pveha.base.clock import SECOND, Clock
+from pytest_pveha.base.errors import AuthRefused
 from pytest_pveha.handles.backup.isolation import disks_left_out
 from pytest_pveha.handles.guests.agent import AgentForbids, CannotRun, Inside
 from pytest_pveha.handles.guests.guest_system import ProgramFailed, checksum
 from pytest_pveha.observe.answer import Answer, cant_tell, no, wrong, yes
+from pytest_pveha.observe.busy_agents import despite_freeze
 from pytest_pveha.observe.copies import RestoredCopy, node_of_original, original, reaches, settings_of
-from pytest_pveha.observe.freezes import despite_freeze
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.state.traces import as_task, read_power_offs
+from pytest_pveha.observe.state.activity_traces import as_task, read_power_offs
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.inside_copies import forbidden
 from pytest_pveha.terms.finding import define

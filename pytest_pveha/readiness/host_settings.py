@@ -3,18 +3,18 @@
 from collections.abc import Collection, Iterable, Iterator
 from functools import cache, cached_property
 
+from pytest_pveha.base.passes import in_parallel
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.guests import cloud_init, guest_volumes
 from pytest_pveha.handles.guests.guest import Nodes
-from pytest_pveha.handles.network import ring_cards
+from pytest_pveha.handles.network import underlying_nics
 from pytest_pveha.handles.nodes import huge_pages
 from pytest_pveha.handles.nodes.huge_pages import LARGE, SMALL
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import in_parallel
 from pytest_pveha.readiness.check import check
-from pytest_pveha.readiness.placed import Places, allowed_nodes, moved_guests, wherever_allowed
+from pytest_pveha.readiness.possible_nodes import Places, allowed_nodes, moved_guests, wherever_allowed
 from pytest_pveha.terms.counts import guests_are
 from pytest_pveha.terms.finding import Finding, define
 
@@ -91,8 +91,8 @@ class _NodeFacts:
         self._mtu = cache(lambda node, bridge: self._wiring[node].mtu(bridge))
 
     @cached_property
-    def _wiring(self) -> dict[str, ring_cards.RingWiring]:
-        return self._site.nodes.each(ring_cards.wiring)
+    def _wiring(self) -> dict[str, underlying_nics.RingWiring]:
+        return self._site.nodes.each(underlying_nics.wiring)
 
     def free_pages(self, size: int, nodes: Iterable[str]) -> dict[str, int]:
         """Return the free pages of that size (MiB) on each of these nodes whose kernel has the size."""

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from pytest_pveha.errors import CantTell, NotMet
+from pytest_pveha.base.errors import CantTell, NotMet
 from pytest_pveha.handles.guests import guest_system
 from pytest_pveha.handles.guests.agent import AgentForbids
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, wrong, yes

@@ -6,7 +6,7 @@ from there.
 
 from collections.abc import Mapping
 
-from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.base.errors import ProtocolError, SiteError
 from pytest_pveha.handles.cluster import migration
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node

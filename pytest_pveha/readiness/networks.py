@@ -11,8 +11,8 @@ from itertools import chain
 
 from pytest_pveha.handles.cluster import migration
 from pytest_pveha.handles.layout import Layout
-from pytest_pveha.handles.network import bonds, lldp, services
-from pytest_pveha.handles.network.ring_cards import RingWiring, link_to, wiring
+from pytest_pveha.handles.network import bonds, lldp, used_servers
+from pytest_pveha.handles.network.underlying_nics import RingWiring, link_to, wiring
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, wrong, yes
@@ -154,7 +154,7 @@ class _HeavyTraffic:
         for storage in self._storages:
             if not storage.server or not storage.on(node.name):
                 continue
-            if addresses := services.resolved(node, services.host_of(storage.server)):
+            if addresses := used_servers.resolved(node, used_servers.host_of(storage.server)):
                 yield f"storage {storage.name}", wired.cards(link_to(node, addresses[0]))
 
 

@@ -7,7 +7,7 @@ from datetime import date, datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from pytest_pveha.clock import Clock
+from pytest_pveha.base.clock import Clock
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.hardware import Network
 from pytest_pveha.observe.answer import Answer, cant_tell, no, wrong, yes

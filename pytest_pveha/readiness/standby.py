@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator, Mapping
 from itertools import chain, pairwise
 
-from pytest_pveha.errors import SiteError, Unreachable
+from pytest_pveha.base.errors import SiteError, Unreachable
 from pytest_pveha.handles.backup.isolation import configured_memory, ties
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.site import Site

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from dataclasses import dataclass
 from functools import cache, partial
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.handles.cluster import access
 from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
@@ -24,7 +24,7 @@ from pytest_pveha.observe.observer import Observer, with_manager
 from pytest_pveha.observe.replication import worst_lag
 from pytest_pveha.observe.storages import PATIENT
 from pytest_pveha.readiness.check import NO_RIGHT, by_subject, check, needs_proxmox
-from pytest_pveha.readiness.placed import Places, allowed_nodes, wherever_allowed
+from pytest_pveha.readiness.possible_nodes import Places, allowed_nodes, wherever_allowed
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding, define

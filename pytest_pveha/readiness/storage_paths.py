@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import wraps
 
-from pytest_pveha.handles.network import ring_cards
+from pytest_pveha.handles.network import underlying_nics
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage import multipath
 from pytest_pveha.handles.storage.multipath import Lun, San
@@ -399,6 +399,6 @@ def _ports_of_paths(observer: Observer, node: str, lun: Lun) -> list[frozenset[s
     is_over_network = lun.subsystem or any(path.session for path in lun.paths)
     if not is_over_network:
         return [frozenset({path.hba}) if path.hba else frozenset() for path in lun.paths]
-    wiring = ring_cards.wiring(observer.site.nodes[node])
+    wiring = underlying_nics.wiring(observer.site.nodes[node])
     links = [wiring.addresses.get(path.source, path.source) for path in lun.paths]
     return [wiring.cards(link) if link in wiring.links else frozenset() for link in links]

@@ -5,7 +5,7 @@ It only warns, because such a guest fails over. The gate refuses to crash a gues
 
 from contextlib import suppress
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.guests import guest_volumes
 from pytest_pveha.handles.guests.guest import Nodes
@@ -16,7 +16,7 @@ from pytest_pveha.observe.failover.obstacles import left_behind, ties
 from pytest_pveha.observe.observer import Observer, with_manager
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.readiness.check import NO_RIGHT, by_subject, check
-from pytest_pveha.readiness.placed import allowed_nodes, moved_guests
+from pytest_pveha.readiness.possible_nodes import allowed_nodes, moved_guests
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
 

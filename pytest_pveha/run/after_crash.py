@@ -6,8 +6,9 @@ from contextlib import suppress
 from dataclasses import asdict, replace
 from pathlib import Path
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import EvidenceError, HealFailed
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import EvidenceError, HealFailed
+from pytest_pveha.base.sealed_folders import JOURNAL, is_sealed
 from pytest_pveha.handles.cluster.cluster_lease import lease_holder
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
@@ -19,12 +20,12 @@ from pytest_pveha.logbook.evidence.manifest import digest
 from pytest_pveha.logbook.journal import Journal, Line, of_kind, read
 from pytest_pveha.logbook.kinds import GateLine, RunClose, SnapshotLine
 from pytest_pveha.logbook.open_runs import open_runs, unheard
-from pytest_pveha.logbook.rules import other_rules, rules_of
+from pytest_pveha.logbook.rules_version import other_rules, rules_of
 from pytest_pveha.logbook.unsealed import UnsealedRun, UnsealedRuns
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import at_the_end
 from pytest_pveha.observe.state.snapshot import take_with_retries
-from pytest_pveha.readiness.again import RepeatedChecks
+from pytest_pveha.readiness.after_each_test import RepeatedChecks
 from pytest_pveha.results.report.files import environment_of
 from pytest_pveha.run import closing, run_list
 from pytest_pveha.run.plan import canonical, parse
@@ -37,8 +38,7 @@ from pytest_pveha.staging.healing.since_the_run import recall
 from pytest_pveha.staging.moves.late_comparison import compare_restarted
 from pytest_pveha.terms.completeness import NextStep
 from pytest_pveha.terms.finding import Finding
-from pytest_pveha.terms.pasting import shell_word
-from pytest_pveha.terms.sealed import JOURNAL, is_sealed
+from pytest_pveha.terms.pasteable_paths import shell_word
 from pytest_pveha.terms.verdicts import UNCOUNTED
 
 

@@ -1,7 +1,8 @@
 """Refuse a fault that would cost the guests more than the plan has announced for its test.
 
-A plan knows a test only by its marks and fixtures (``run/planning/strikes.py``). The test's body can ask for any node.
-Only a test with ``in_a_row`` is held to its price. For a site's other tests, the plan says that it has no limit.
+A plan knows a test only by its marks and fixtures (``run/planning/possible_victims.py``). The test's body can ask
+for any node. Only a test with ``in_a_row`` is held to its price. For a site's other tests, the plan says that it has no
+limit.
 A test that the plan has read as a migration is always held to that, because a helper may hide another fault.
 """
 

@@ -10,14 +10,14 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 
-from pytest_pveha.errors import BadSignature, EvidenceError, PvehaError, UnsafeTarget, UsageError
+from pytest_pveha.base.errors import BadSignature, EvidenceError, PvehaError, UnsafeTarget, UsageError
+from pytest_pveha.base.whole_files import read_whole
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.logbook.evidence.approved import NAMESPACE, PLAN, SUFFIX
 from pytest_pveha.logbook.evidence.manifest import write_durably
 from pytest_pveha.run.plan import digest, parse, period_of
 from pytest_pveha.terms.run_plan import ConsentPeriod, PlanEntry, RunPlan
-from pytest_pveha.whole_files import read_whole
 
 _AGAIN = "have the plan made and approved again"
 

@@ -4,8 +4,8 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import NamedTuple, NoReturn
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, NotMet, SiteError, StopAsked, Unreachable
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import CantTell, NotMet, SiteError, StopAsked, Unreachable
 from pytest_pveha.handles.cluster.cluster import BackupJob
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until

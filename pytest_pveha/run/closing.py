@@ -9,13 +9,13 @@ from pytest_pveha.logbook.kinds import AuditLine, ChangeLine, FaultPlan, Note, R
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import at_the_end, configuration, software
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.readiness.again import NOT_AS_READY, RepeatedChecks
+from pytest_pveha.readiness.after_each_test import NOT_AS_READY, RepeatedChecks
 from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.results.history.software import software_of
 from pytest_pveha.run.opening import read_versions
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.run.site_states import SiteStates, running_guests
-from pytest_pveha.scenario.as_before import Baseline
+from pytest_pveha.scenario.unchanged_after_test import Baseline
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.levels import Levels
 

@@ -5,8 +5,8 @@ import os
 import socket
 from collections.abc import Callable
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import PvehaError, SiteBusy, SiteDirty, SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import PvehaError, SiteBusy, SiteDirty, SiteError
 from pytest_pveha.faults.safety.runs_on_nodes import remembered
 from pytest_pveha.handles.cluster.cluster_lease import RUNS_FOR, ClusterLease, break_lease, lease_holder
 from pytest_pveha.handles.site import Site
@@ -14,7 +14,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.second_try import Tolerate, unrecorded
 from pytest_pveha.run import run_list
 from pytest_pveha.staging.healing.heal_all import may_live
-from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.pasteable_paths import shell_word
 
 RENEW = 120.0
 """Seconds between two renewals of the lease."""

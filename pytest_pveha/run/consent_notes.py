@@ -7,11 +7,11 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from pytest_pveha.base.whole_files import write_whole
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.inventory.people import Consent
+from pytest_pveha.inventory.responsibility import Consent
 from pytest_pveha.inventory.selected_guests import single_guests
 from pytest_pveha.terms.consent_guests import KnownGuest
-from pytest_pveha.whole_files import write_whole
 
 NAME: Final = ".proposed-consents.json"
 _KEPT: Final = 20

@@ -9,15 +9,15 @@ from itertools import takewhile, zip_longest
 from pathlib import Path
 from typing import Any, Final
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.inventory.people import Consent
+from pytest_pveha.inventory.responsibility import Consent
 from pytest_pveha.inventory.selected_guests import is_single_guest, single_guests
 from pytest_pveha.logbook.journal import Line, of_kind, parse
 from pytest_pveha.logbook.kinds import OutlookLine, ProductionLine, RunOpen
-from pytest_pveha.passes import one_pass
 from pytest_pveha.results.history import history
 from pytest_pveha.run.consent_notes import ConsentNote, add_note, marks, read_notes, sources
 from pytest_pveha.run.read_only import visited

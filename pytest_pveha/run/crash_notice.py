@@ -4,15 +4,15 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from pytest_pveha.errors import EvidenceError
+from pytest_pveha.base.errors import EvidenceError
+from pytest_pveha.base.sealed_folders import is_sealed
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.logbook.healer import waited_for
 from pytest_pveha.logbook.later_heals import node_awaited_by
 from pytest_pveha.logbook.lease import Lease
 from pytest_pveha.logbook.open_runs import open_runs
+from pytest_pveha.logbook.supervisor_log import waited_for
 from pytest_pveha.logbook.unsealed import UnsealedRuns
-from pytest_pveha.terms.pasting import shell_word
-from pytest_pveha.terms.sealed import is_sealed
+from pytest_pveha.terms.pasteable_paths import shell_word
 
 
 def crash_notice(inventory: InventoryFile) -> str | None:

@@ -13,7 +13,7 @@ from functools import wraps
 from types import FrameType
 from typing import Any
 
-from pytest_pveha.errors import UnsafeTarget
+from pytest_pveha.base.errors import UnsafeTarget
 from pytest_pveha.faults.safety.session import Register
 from pytest_pveha.handles.backup.restored_guests import RestoredGuests
 from pytest_pveha.handles.bmc import Bmc

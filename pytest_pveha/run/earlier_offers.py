@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from pytest_pveha.errors import EvidenceError
+from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import OfferLine, OutlookLine, RunClose, RunOpen
 from pytest_pveha.logbook.later_heals import read_with_heals
@@ -14,8 +14,8 @@ from pytest_pveha.observe.site_facts.guest_systems import guest_systems
 from pytest_pveha.results.history import History
 from pytest_pveha.results.history.runs import run_folders
 from pytest_pveha.staging.moves.open_offers import keep_open, settle
+from pytest_pveha.terms.guest_os import identities
 from pytest_pveha.terms.replaced_guests import is_replaced
-from pytest_pveha.terms.system import identities
 
 
 def take_over(observer: Observer, own_folder: Path, own_opening: RunOpen, history: History) -> None:

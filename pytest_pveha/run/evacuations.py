@@ -5,17 +5,17 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import in_parallel
 from pytest_pveha.faults.safety.objections.manager import stale_lock
 from pytest_pveha.faults.safety.objections.storages import would_hang
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.failover.evacuation import Allowance, Evacuation, evacuation
 from pytest_pveha.observe.failover.memory import free_memory, needs
-from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.observe.site_facts import migration_versions
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.observe.site_facts.node_shares import NodeShares, node_shares
-from pytest_pveha.passes import in_parallel
 from pytest_pveha.run.plan import permitted
 from pytest_pveha.staging.provision.layout import OwnGuest
 from pytest_pveha.terms.finding import Finding, define
@@ -96,7 +96,7 @@ class Evacuations:
         *,
         assume_shutdowns: bool = True,
         at_once: bool = False,
-        found: Mapping[str, routes.Software] | None = None,
+        found: Mapping[str, migration_versions.Software] | None = None,
         allowed: Allowance | None = None,
         failed_shutdowns: Mapping[str, Finding] | None = None,
         preferred: Collection[str] = (),
@@ -208,10 +208,10 @@ class Evacuations:
         return targets
 
     @cached_property
-    def _software(self) -> dict[str, routes.Software]:
+    def _software(self) -> dict[str, migration_versions.Software]:
         """The software of each node that is online."""
         online = sorted(self._inventory.model.nodes.keys() & {*self._site.cluster.online_nodes()})
-        return in_parallel(online, lambda node: routes.software(self._site, node))
+        return in_parallel(online, lambda node: migration_versions.software(self._site, node))
 
     def _may_take(self, node: str, target: str) -> bool:
         """Return whether the versions let the node's guests go to the target now, and return.
@@ -223,7 +223,7 @@ class Evacuations:
         if not self._at_once:
             return True
         directions = [(node, target)] if self._inventory.updating else [(node, target), (target, node)]
-        return not any(routes.objection(*way, self._software, self._found_software) for way in directions)
+        return not any(migration_versions.objection(*way, self._software, self._found_software) for way in directions)
 
     def reserved_for(self, node: str) -> dict[str, int]:
         """Return each node that may take that node's guests, with the bytes that it keeps free for test guests."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence, Set
 
-from pytest_pveha.errors import PreflightRefused, StopAsked
+from pytest_pveha.base.errors import PreflightRefused, StopAsked
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.journal import of_kind

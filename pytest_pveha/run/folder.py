@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.results.comparison.baseline import NONE

@@ -3,15 +3,15 @@
 from collections.abc import Iterator, Set
 from dataclasses import replace
 
-from pytest_pveha.errors import AuthRefused, SiteError
+from pytest_pveha.base.errors import AuthRefused, SiteError
+from pytest_pveha.base.passes import in_parallel, one_pass
 from pytest_pveha.handles.cluster.access import grant
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import Inventory, InventoryFile
 from pytest_pveha.inventory.selected_guests import listed, selected, selectors
-from pytest_pveha.observe.freezes import despite_freeze
+from pytest_pveha.observe.busy_agents import despite_freeze
 from pytest_pveha.observe.watchers.agents import AGENT_TIMEOUT
-from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.results.history import History
 from pytest_pveha.run.read_only import visited
 from pytest_pveha.staging.provision.own_guest import TAG

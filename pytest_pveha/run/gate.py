@@ -8,7 +8,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.readiness.boot import WOULD_NOT_RETURN
 from pytest_pveha.readiness.check import GUARDS, REGISTERED, CheckResult, with_guards_counting
 from pytest_pveha.readiness.cluster import NO_SUCH_GUEST, NOT_RUNNING, UNMANAGED
-from pytest_pveha.readiness.placed import SECOND_FAILURE
+from pytest_pveha.readiness.possible_nodes import SECOND_FAILURE
 from pytest_pveha.readiness.way_home import STRANDED
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId

@@ -5,12 +5,13 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
-from pytest_pveha.clock import heed_interrupt
-from pytest_pveha.errors import (
+from pytest_pveha.base.clock import heed_interrupt
+from pytest_pveha.base.errors import (
     CantTell,
     NotMet,
     SiteError,
 )
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.faults.crash import KernelCrash
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.guest import GuestMoved
@@ -26,7 +27,6 @@ from pytest_pveha.observe.answer import Answer, never, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.ha import PASSING, nobody_moves
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import one_pass
 from pytest_pveha.results.history import History
 from pytest_pveha.run.announced_targets import AnnouncedTargets
 from pytest_pveha.run.forecast.before_fault import Forecaster
@@ -34,7 +34,7 @@ from pytest_pveha.run.forecast.track_record import measured
 from pytest_pveha.run.gate import Gate, site_terms
 from pytest_pveha.run.permission import Permission
 from pytest_pveha.scenario.footprint import Footprint
-from pytest_pveha.staging.moves.departure import who_brought
+from pytest_pveha.staging.moves.emptying import who_brought
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId

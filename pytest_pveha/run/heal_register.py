@@ -5,7 +5,7 @@ from collections.abc import Callable, Sized
 from typing import Any
 
 from pytest_pveha import __version__
-from pytest_pveha.errors import Unrecorded
+from pytest_pveha.base.errors import Unrecorded
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.heal_fault import record_fired
 from pytest_pveha.inventory import InventoryFile

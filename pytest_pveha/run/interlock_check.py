@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.dry_run import NOTHING, DryRun
 from pytest_pveha.faults.safety.objections.codes import ObjectionKind, cause_of

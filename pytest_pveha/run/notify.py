@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 from pathlib import Path
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.rack_operator import call
 from pytest_pveha.inventory import InventoryFile
 

@@ -5,8 +5,9 @@ from dataclasses import replace
 from datetime import UTC
 
 from pytest_pveha import __version__
-from pytest_pveha.build import build
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.build import build
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
@@ -25,7 +26,6 @@ from pytest_pveha.logbook.kinds import (
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.state import software
-from pytest_pveha.passes import one_pass
 from pytest_pveha.results.history import History
 from pytest_pveha.results.history.samples import RESTORE
 from pytest_pveha.run.assignment import Plan

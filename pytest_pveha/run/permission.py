@@ -1,7 +1,7 @@
 """What the present test may break: by its own marker, and by the consent of the site's owner."""
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import UnsafeTarget
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import UnsafeTarget
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.inventory import InventoryFile, consent_refusal
 from pytest_pveha.inventory.consent import price_refusal

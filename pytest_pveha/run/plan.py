@@ -13,13 +13,13 @@ from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.faults.shell_fault import commands_of
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, consent_refusals, grants, node_digest
-from pytest_pveha.inventory.people import Consent
+from pytest_pveha.inventory.responsibility import Consent
 from pytest_pveha.inventory.rooms import rooms_of
 from pytest_pveha.logbook import upgrade
 from pytest_pveha.logbook.kinds import GuestOutlook

@@ -4,8 +4,9 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 
-from pytest_pveha.clock import Clock, LiveClock
-from pytest_pveha.errors import SiteError, UsageError
+from pytest_pveha.base.clock import Clock, LiveClock
+from pytest_pveha.base.errors import SiteError, UsageError
+from pytest_pveha.base.passes import Pass
 from pytest_pveha.handles.connect import Clients, clients, site_over
 from pytest_pveha.handles.sim_client.process import attach, start
 from pytest_pveha.handles.site import Site
@@ -15,7 +16,6 @@ from pytest_pveha.observe.ceph_facts.ceph_map import settled
 from pytest_pveha.observe.ceph_facts.ceph_memory import CephMemory
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.agents import by_process_without_agent
-from pytest_pveha.passes import Pass
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,21 +5,21 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import PreflightRefused, SiteError, UsageError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import PreflightRefused, SiteError, UsageError
+from pytest_pveha.base.passes import once_per_plan
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.rooms import room_count
 from pytest_pveha.observe.answer import Answer, cant_tell
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import once_per_plan
 from pytest_pveha.readiness import organisation, storage_paths
 from pytest_pveha.readiness.ceph import failure_domain, networks
 from pytest_pveha.readiness.check import PARTS, Check, CheckResult
 from pytest_pveha.readiness.checks import blocking_checks, checks_about
-from pytest_pveha.readiness.outage import after_outage
-from pytest_pveha.readiness.quiet import quiet
+from pytest_pveha.readiness.outage_autostart import after_outage
 from pytest_pveha.readiness.standby import checks_of
+from pytest_pveha.readiness.watchdog_history import quiet
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.interlock_check import interlock_check
 from pytest_pveha.terms.finding import Finding, carried_by

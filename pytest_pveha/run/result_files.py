@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from pytest_pveha import __version__
-from pytest_pveha.build import build
-from pytest_pveha.errors import PvehaError, Unrecorded
+from pytest_pveha.base.build import build
+from pytest_pveha.base.errors import PvehaError, Unrecorded
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.verdict import dump
@@ -20,7 +20,7 @@ from pytest_pveha.logbook.evidence import sshsig, timestamp
 from pytest_pveha.logbook.evidence.handed_over import came_with
 from pytest_pveha.logbook.evidence.seal import NO_KEY, seal
 from pytest_pveha.logbook.journal import Line, read
-from pytest_pveha.logbook.private import private_file
+from pytest_pveha.logbook.private_files import private_file
 from pytest_pveha.logbook.unsealed import UnsealedRun, UnsealedRuns
 from pytest_pveha.results.comparison.baseline import choose
 from pytest_pveha.results.comparison.comparison import between, trend
@@ -28,12 +28,12 @@ from pytest_pveha.results.history import History, HistoryEntry, remember
 from pytest_pveha.results.history.entry import entry
 from pytest_pveha.results.report import files, junit
 from pytest_pveha.results.report.files import DRAWN_BY
-from pytest_pveha.results.report.values import read_verdict
+from pytest_pveha.results.report.verdict_values import read_verdict
 from pytest_pveha.run.approval import Approved
 from pytest_pveha.run.plan import canonical
 from pytest_pveha.run.run import Run
 from pytest_pveha.terms.completeness import NextStep
-from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.pasteable_paths import shell_word
 from pytest_pveha.terms.run_plan import RunPlan
 
 _PACKAGES = ("pytest", "pytest-html", "proxmoxer", "paramiko", "pyghmi", "pytest-testinfra", "requests", "cryptography")

@@ -8,8 +8,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha.clock import SECOND, Clock
-from pytest_pveha.errors import (
+from pytest_pveha.base.clock import SECOND, Clock
+from pytest_pveha.base.errors import (
     HealFailed,
     PreflightRefused,
     PvehaError,
@@ -19,29 +19,30 @@ from pytest_pveha.errors import (
     Unrecorded,
     UnsafeTarget,
 )
+from pytest_pveha.base.passes import Pass
+from pytest_pveha.base.sealed_folders import CHANGES
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.change_log import ChangeLog
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.logbook.evidence.manifest import digest
-from pytest_pveha.logbook.healer import take as take_lease
 from pytest_pveha.logbook.kinds import GateLine, Note, RunClose, SnapshotLine, TestClose, TestOpen, UpdatedSoftware
 from pytest_pveha.logbook.later_heals import read_with_heals
 from pytest_pveha.logbook.open_runs import awaited_node, lost_offers
 from pytest_pveha.logbook.operator_questions import OperatorInbox
+from pytest_pveha.logbook.supervisor_log import take as take_lease
 from pytest_pveha.observe.alerts import AlertListener
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact, Terminal
 from pytest_pveha.observe.site_facts.guest_systems import guest_systems
+from pytest_pveha.observe.site_facts.migration_versions import software_at_opening
 from pytest_pveha.observe.site_facts.reachable import try_api_ports
 from pytest_pveha.observe.site_facts.renewals import require_lasting_token
-from pytest_pveha.observe.site_facts.routes import software_at_opening
 from pytest_pveha.observe.state import at_the_end, software
 from pytest_pveha.observe.state.snapshot import Snapshot, take_with_retries
-from pytest_pveha.passes import Pass
 from pytest_pveha.readiness.check import CheckResult
-from pytest_pveha.readiness.silent import each_node_asked
+from pytest_pveha.readiness.silent_nodes import each_node_asked
 from pytest_pveha.results.history import History
 from pytest_pveha.run import closing, earlier_offers
 from pytest_pveha.run.assignment import Plan
@@ -61,8 +62,8 @@ from pytest_pveha.run.run_journal import RunJournal, writing_for
 from pytest_pveha.run.run_list import ListedRun
 from pytest_pveha.run.site_access import SiteAccess
 from pytest_pveha.run.site_states import SiteStates, first_snapshot, shared_snapshot, wait_for_moving_services
-from pytest_pveha.run.steering import Steering, without_changes
 from pytest_pveha.run.stop_requests import StopRequests
+from pytest_pveha.run.update_steering import Steering, without_changes
 from pytest_pveha.scenario.copy_groups.restore_speed import RestoreSpeed
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.objectives import Objectives
@@ -76,11 +77,10 @@ from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.undo import require_undone
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.finding import Finding, carrying, in_words, some
-from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.guest_os import identities
+from pytest_pveha.terms.pasteable_paths import shell_word
 from pytest_pveha.terms.refusals import LEFT_OVER, RUN_ENDED, refusal
 from pytest_pveha.terms.run_plan import Price
-from pytest_pveha.terms.sealed import CHANGES
-from pytest_pveha.terms.system import identities
 from pytest_pveha.terms.updates import WATCH
 
 FINAL_HEALS = 2

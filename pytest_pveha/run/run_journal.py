@@ -8,8 +8,9 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha.clock import Clock, LiveClock
-from pytest_pveha.errors import Unrecorded, UsageError
+from pytest_pveha.base.clock import Clock, LiveClock
+from pytest_pveha.base.errors import Unrecorded, UsageError
+from pytest_pveha.base.sealed_folders import sealed_around
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.verdict import judge, judge_one_test
 from pytest_pveha.logbook.journal import Journal, Line, of_kind, read
@@ -26,7 +27,6 @@ from pytest_pveha.logbook.kinds import (
     Standstill,
     WatchLine,
 )
-from pytest_pveha.terms.sealed import sealed_around
 
 _OF_THE_RUN = (RunOpen.KIND, ProductionLine.KIND, ChangeLine.KIND, Standstill.KIND)
 """The kinds of lines that the verdict on any test depends on."""

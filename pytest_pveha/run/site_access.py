@@ -3,8 +3,8 @@
 import contextlib
 import os
 
-from pytest_pveha.clock import Clock, LiveClock
-from pytest_pveha.errors import PvehaError
+from pytest_pveha.base.clock import Clock, LiveClock
+from pytest_pveha.base.errors import PvehaError
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.clock import SiteClock
 from pytest_pveha.handles.sim_client.process import Embedded, start_or_attach

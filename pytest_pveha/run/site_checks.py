@@ -5,12 +5,12 @@ Asking for a check that doesn't apply to the site skips the test as not applicab
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.readiness import organisation, outage
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.readiness import organisation, outage_autostart
 from pytest_pveha.readiness.bmcs import bmcs_respond
 from pytest_pveha.readiness.ceph import failure_domain, networks
 from pytest_pveha.readiness.check import Check
-from pytest_pveha.readiness.quiet import quiet
+from pytest_pveha.readiness.watchdog_history import quiet
 from pytest_pveha.run.run import Run
 
 
@@ -45,7 +45,7 @@ class SiteChecks:
 
     def after_outage(self) -> Check:
         """Return the check that every node switches on by itself when its power returns."""
-        return outage.after_outage(self._run.site.nodes)
+        return outage_autostart.after_outage(self._run.site.nodes)
 
     def watchdogs_quiet(self) -> Check:
         """Return the check that no watchdog fired, or nearly, between the last run and this one."""

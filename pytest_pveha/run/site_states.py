@@ -5,8 +5,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, NotMet
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import CantTell, NotMet
+from pytest_pveha.base.passes import once_per_pass
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.kinds import SnapshotLine
 from pytest_pveha.observe.condition import ask, wait_until
@@ -15,10 +16,9 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import Snapshot, by_others, differences, take, take_with_retries, with_settings
-from pytest_pveha.passes import once_per_pass
 from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.run.heal_register import HealRegister
-from pytest_pveha.scenario.as_before import Baseline
+from pytest_pveha.scenario.unchanged_after_test import Baseline
 from pytest_pveha.terms.placement import Placement
 
 MOVING_SERVICES_TIMEOUT = 600.0

@@ -1,7 +1,7 @@
 """Whether the run is to end early: an operator asked for it, or the consent's window is about to close."""
 
-from pytest_pveha.clock import Deadline, LiveClock
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import Deadline, LiveClock
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.faults.safety.dead_man import STOP, STORE
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile

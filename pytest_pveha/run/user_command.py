@@ -5,7 +5,7 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 
 
 class UserCommand:

@@ -8,11 +8,11 @@ from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.audits import AUDITS, Scene, invariant
 from pytest_pveha.observe.state.same_guest import AGENT_OR_PAGE_SILENT
 from pytest_pveha.observe.watchers.canary_writes import CANNOT_WRITE
-from pytest_pveha.readiness.again import NOT_AS_READY
-from pytest_pveha.scenario.as_before import Baseline
+from pytest_pveha.readiness.after_each_test import NOT_AS_READY
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.returned_nodes import SMALLER
 from pytest_pveha.scenario.speed import SLOWER, as_fast
+from pytest_pveha.scenario.unchanged_after_test import Baseline
 from pytest_pveha.scenario.watch import Watch
 from pytest_pveha.terms.finding import Finding, define
 

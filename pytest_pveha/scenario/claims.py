@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from math import isfinite
 
-from pytest_pveha.errors import NoProxmox, UsageError
+from pytest_pveha.base.errors import NoProxmox, UsageError
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.judge import Measure
 from pytest_pveha.judge.outages import OUTAGE_MEASURES

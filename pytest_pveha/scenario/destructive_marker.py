@@ -4,11 +4,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.ceph import OsdNooutSet
 from pytest_pveha.faults.ceph_load import CephLoad
-from pytest_pveha.faults.means import injected
+from pytest_pveha.faults.power_methods import injected
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.inventory import Inventory, parse_duration
 from pytest_pveha.terms.similar_names import closest

@@ -9,8 +9,9 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, NoEffect, NotMet, PreflightRefused, SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import CantTell, NoEffect, NotMet, PreflightRefused, SiteError
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.faults.backup_restore import Choice, chosen, note_age
 from pytest_pveha.faults.closed_network import ClosedNetwork, closed_network
 from pytest_pveha.faults.safety.objections.backups import NO_MEMORY, NO_SPACE
@@ -22,6 +23,7 @@ from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.kinds import Note, TakeoverTurn
 from pytest_pveha.observe.answer import Answer, wrong
+from pytest_pveha.observe.concurrent_waits import Steps, side_by_side
 from pytest_pveha.observe.condition import Condition, ask
 from pytest_pveha.observe.copies import (
     RestoredCopy,
@@ -30,9 +32,7 @@ from pytest_pveha.observe.copies import (
     plugged_in,
     runs,
 )
-from pytest_pveha.observe.side_by_side import Steps, side_by_side
 from pytest_pveha.observe.site_facts.standby import Takeover
-from pytest_pveha.passes import one_pass
 from pytest_pveha.readiness.booted_copies import END_UNSEEN, await_boot
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.copies import NOT_ISOLATED, apart

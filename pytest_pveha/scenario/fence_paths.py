@@ -5,10 +5,10 @@ import pytest
 from pytest_pveha.faults.safety.session import FaultSession
 from pytest_pveha.logbook.kinds import AuditLine
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.bmc_identity import BMC
 from pytest_pveha.observe.site_facts.fence_paths import CLOSED, is_network_closed, survey
-from pytest_pveha.observe.site_facts.identity import BMC
 from pytest_pveha.scenario.objectives import Default
-from pytest_pveha.scenario.ruled_out import rule_out
+from pytest_pveha.scenario.unsuitable_site import rule_out
 
 
 class FencePaths:

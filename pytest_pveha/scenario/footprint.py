@@ -1,6 +1,6 @@
 """What a test takes away from the site, what it tries, and what it relies on.
 
-Order, targets, price, consent and cancelling read this one value. ``run/selection/hazards.py`` does the cancelling.
+Order, targets, price, consent and cancelling read this one value. ``run/selection/cancellations.py`` cancels tests.
 """
 
 from collections.abc import Collection, Mapping, Sequence

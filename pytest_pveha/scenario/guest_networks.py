@@ -10,23 +10,23 @@ from dataclasses import dataclass, field
 from ipaddress import ip_address
 from typing import Final
 
-from pytest_pveha.clock import READ
-from pytest_pveha.errors import CantTell, NotMet, SiteError
+from pytest_pveha.base.clock import READ
+from pytest_pveha.base.errors import CantTell, NotMet, SiteError
+from pytest_pveha.base.passes import in_parallel, one_pass
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.handles.backup.closed_network import port_of
 from pytest_pveha.handles.guests import guest_process
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.guests.guest_devices import GuestNic, Hardware, NicLink, nics
-from pytest_pveha.handles.network import pings, services
+from pytest_pveha.handles.network import pings, used_servers
 from pytest_pveha.handles.network.pings import SMALL, Ping
-from pytest_pveha.handles.network.ring_cards import RingWiring, wiring
+from pytest_pveha.handles.network.underlying_nics import RingWiring, wiring
 from pytest_pveha.logbook.kinds import GuestNetworkLine
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.identity import own_marks
+from pytest_pveha.observe.site_facts.bmc_identity import own_marks
 from pytest_pveha.observe.watchers.guest_networks import HERE, Crossing, NetworkProbes, responding
-from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.staging.moves import first_arp
 from pytest_pveha.staging.moves.liveness import ADDRESSES
 from pytest_pveha.terms.fault_kinds import Takes, fault_kind
@@ -135,7 +135,9 @@ def _networks_on(observer: Observer, node: str, residents: Sequence[str]) -> Ite
     local = guest_process.unconnected(site.nodes[node])
     hardware = in_parallel(residents, lambda sid: site.cluster.hardware(sid, node))
     our_marks = own_marks()
-    is_our_node = any(not services.configured(devices.config).isdisjoint(our_marks) for devices in hardware.values())
+    is_our_node = any(
+        not used_servers.configured(devices.config).isdisjoint(our_marks) for devices in hardware.values()
+    )
     networks: dict[NicLink, _Network] = {}
     for sid, devices in hardware.items():
         for link in devices.links:
@@ -181,7 +183,7 @@ class _Search:
                 self._addresses[sid, network.link] = addresses
         self._ping(networks, self._known_addresses)
 
-    def _cards(self, sid: str, node: str) -> services.Cards:
+    def _cards(self, sid: str, node: str) -> used_servers.Cards:
         with suppress(SiteError):  # a VM without an agent tells none
             return self._site.cluster.cards(sid, node)
         return {}
@@ -306,16 +308,16 @@ def _few(crossings: Sequence[Crossing]) -> list[Crossing]:
     return [crossing for crossing in crossings if crossing.witness in witnesses]
 
 
-def _addresses_in(link: NicLink, devices: Hardware, cards: services.Cards) -> list[str]:
+def _addresses_in(link: NicLink, devices: Hardware, cards: used_servers.Cards) -> list[str]:
     """Return a guest's addresses in that network: those in its configuration, and those that it reports."""
     found = []
     for key, nic in nics(devices.config).items():
         if not nic.is_connected or link not in nic.links:
             continue
         cloud_init = key.replace("net", "ipconfig")
-        configured = services.configured({key: devices.config[key], cloud_init: devices.config.get(cloud_init, "")})
+        configured = used_servers.configured({key: devices.config[key], cloud_init: devices.config.get(cloud_init, "")})
         if link == nic.link:
-            found += [address for address in configured if not services.is_mac(address)]
+            found += [address for address in configured if not used_servers.is_mac(address)]
         for (name, mac), addresses in cards.items():
             if mac in configured and _link_of(nic, name) == link:
                 found += [str(address.ip) for address in addresses]

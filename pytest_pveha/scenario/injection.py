@@ -5,8 +5,8 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, suppre
 from dataclasses import dataclass
 from typing import Protocol
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, NotMet, NotThere, SiteError, WrongMachine
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import CantTell, NotMet, NotThere, SiteError, WrongMachine
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.faults.safety.dead_man import DeadMen
@@ -26,7 +26,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.progress import STALLED, migrations
 from pytest_pveha.observe.site_facts.agent_locks import FREE_WITHIN, nodes_can_start
 from pytest_pveha.observe.watchers.bmc_log import BmcLogs
-from pytest_pveha.observe.watchers.explained import Explained
+from pytest_pveha.observe.watchers.explained_log_lines import Explained
 from pytest_pveha.observe.watchers.milestones import note_fences
 from pytest_pveha.scenario.restarted_guests import RestartedGuests
 from pytest_pveha.scenario.watch import Watch

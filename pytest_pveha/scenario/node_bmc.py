@@ -4,7 +4,7 @@ from typing import Any, Literal, overload
 
 import pytest
 
-from pytest_pveha.clock import READ, Clock, Deadline
+from pytest_pveha.base.clock import READ, Clock, Deadline
 from pytest_pveha.handles.bmc import AfterOutage, Bmc, PowerOnly, PowerReading, SelEntry
 
 _WHOLE_LOG = 120.0

@@ -6,8 +6,8 @@ Times were measured on PVE 9.1.9.
 
 from dataclasses import dataclass
 
-from pytest_pveha.errors import SiteError
-from pytest_pveha.faults.news import FENCED
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.faults.expected_log_lines import FENCED
 from pytest_pveha.handles.guests.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.handles.ceph.daemon import OsdDaemon
 from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node

@@ -7,7 +7,7 @@ reaches it, and after the site is healed. Its probes time its recovery.
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.faults.fault import Effect, Fault
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.observer import Observer

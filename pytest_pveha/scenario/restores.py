@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.logbook.kinds import Note
 from pytest_pveha.observe.observer import Observer

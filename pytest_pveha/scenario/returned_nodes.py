@@ -4,11 +4,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from pytest_pveha.errors import CantTell, NotMet, SiteError
+from pytest_pveha.base.errors import CantTell, NotMet, SiteError
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.observer import Observer, note_unobserved
-from pytest_pveha.readiness.again import EVERY
+from pytest_pveha.readiness.after_each_test import EVERY
 from pytest_pveha.terms.finding import define
 
 MIB = 1 << 20

@@ -5,8 +5,9 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, suppre
 from dataclasses import replace
 from typing import Protocol
 
-from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import CantTell, EvidenceError, HealFailed, NotMet, NotThere, PreflightRefused, SiteError
+from pytest_pveha.base.clock import READ, SECOND
+from pytest_pveha.base.errors import CantTell, EvidenceError, HealFailed, NotMet, NotThere, PreflightRefused, SiteError
+from pytest_pveha.base.passes import Pass
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.safety.dead_man import GRACE, DeadMen
 from pytest_pveha.faults.safety.interlock import SiteSurvey
@@ -24,11 +25,11 @@ from pytest_pveha.logbook.kinds import AuditLine, ExpectLine, Note, Played
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.arbiters import MonWitness
 from pytest_pveha.observe.audits import Audit, asked, audit
+from pytest_pveha.observe.concurrent_waits import Steps
 from pytest_pveha.observe.condition import Condition, Met, ask, wait_until
 from pytest_pveha.observe.copies import RestoredCopy, keep_apart
-from pytest_pveha.observe.logs.news import expected
+from pytest_pveha.observe.logs.bad_log_lines import expected
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.side_by_side import Steps
 from pytest_pveha.observe.site_facts.reachable import responding
 from pytest_pveha.observe.site_facts.room_latency import measure
 from pytest_pveha.observe.state.addresses import Addresses
@@ -39,16 +40,15 @@ from pytest_pveha.observe.watchers.ceph_witness import CephWitness
 from pytest_pveha.observe.watchers.guest_ends import note_guest_ends
 from pytest_pveha.observe.watchers.storage_reads import timed
 from pytest_pveha.observe.watchers.witness import Witness
-from pytest_pveha.passes import Pass
 from pytest_pveha.readiness.check import Check
-from pytest_pveha.scenario.as_before import Baseline
 from pytest_pveha.scenario.audits import CANARIES_CLEARED, FinishedScene
 from pytest_pveha.scenario.claims import Claims, with_downtime_of_vms
 from pytest_pveha.scenario.fence_paths import FencePaths
 from pytest_pveha.scenario.injection import FaultRequest, Guarding, Injection
 from pytest_pveha.scenario.objectives import Objective, Objectives
-from pytest_pveha.scenario.patience import TimeLimits
 from pytest_pveha.scenario.site_ceph import need_data_without
+from pytest_pveha.scenario.unchanged_after_test import Baseline
+from pytest_pveha.scenario.wait_limits import TimeLimits
 from pytest_pveha.scenario.watch import Watch
 from pytest_pveha.staging.healing.guests_without_ha import GuestsWithoutHa
 from pytest_pveha.staging.healing.site_as_found import heal_site

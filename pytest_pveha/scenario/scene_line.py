@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.kinds import SceneCanary, SceneGuest, SceneLine, SceneService

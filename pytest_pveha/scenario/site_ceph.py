@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 import pytest
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.base.clock import Deadline
 from pytest_pveha.faults.ceph_load import LoadTerms
 from pytest_pveha.handles.ceph import Ceph
 from pytest_pveha.handles.ceph.api import PoolSize
@@ -16,7 +16,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.inventory import Inventory
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.scenario.ceph import Outlook, osds_on, outlook
-from pytest_pveha.scenario.ruled_out import rule_out
+from pytest_pveha.scenario.unsuitable_site import rule_out
 from pytest_pveha.terms.handle_arguments import methods_take_handles
 
 

@@ -10,7 +10,7 @@ from functools import cached_property
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.handles.cluster.cluster import HaService
 from pytest_pveha.handles.cluster.ha_homes import company, keepable
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes, Stranded

@@ -10,12 +10,12 @@ import pytest
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.guests.guest import Nodes
-from pytest_pveha.handles.network import bonds, ring_cards
+from pytest_pveha.handles.network import bonds, underlying_nics
 from pytest_pveha.handles.network.bonds import Card
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storage_server import Served, StorageLink
-from pytest_pveha.scenario.ruled_out import rule_out
+from pytest_pveha.scenario.unsuitable_site import rule_out
 from pytest_pveha.terms.grouping import grouped
 
 ASK_MONS = 15.0
@@ -128,7 +128,7 @@ class SiteNodes(Nodes):
             pytest.skip(
                 f"not proven: by the inventory {redundant[0]} goes over {switches}, and {node.name} has no Linux bond"
             )
-        if not cards and (alone := ring_cards.cards_alone(node)):
+        if not cards and (alone := underlying_nics.cards_alone(node)):
             bridge, card = min(alone.items())
             rule_out(
                 f"{node.name} has no bond, so if its NIC {card} fails, the guests on {bridge} are cut off; add a NIC "
@@ -162,7 +162,7 @@ class SiteNodes(Nodes):
         addresses = self._site.cluster.ring_addresses()
         for node in self:
             own = addresses.get(node.name, ())
-            if len(own) > 1 and (card := ring_cards.only_card(node, own)):
+            if len(own) > 1 and (card := underlying_nics.only_card(node, own)):
                 rule_out(
                     f"all {len(own)} corosync links of {node.name} go over its NIC {card}, so if it fails, the node "
                     f"loses quorum and resets itself; move a link to another NIC"

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.audits import Scene
 from pytest_pveha.observe.observer import note_unobserved

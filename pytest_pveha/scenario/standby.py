@@ -3,7 +3,7 @@
 from contextlib import suppress
 from dataclasses import dataclass
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import Inventory

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 
 from pytest_pveha.faults.restore_allowed import not_restorable
 from pytest_pveha.faults.safety.objections.backups import NEARFULL, NO_MEMORY, NO_SPACE
-from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED
+from pytest_pveha.faults.safety.objections.own_machine import AGENT_ASKED, AGENT_USED
 from pytest_pveha.handles.backup.isolation import configured_memory, kept_volumes
 from pytest_pveha.inventory.workload import Objectives
 from pytest_pveha.logbook.kinds import TakeoverTurn

@@ -9,16 +9,16 @@ from typing import Final, Literal
 
 import pytest
 
-from pytest_pveha.clock import READ
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.base.clock import READ
+from pytest_pveha.base.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.backup_restore import newest_backup, node_with_newest
 from pytest_pveha.handles.backup.closed_network import connected_nics
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.storage.storage_server import Served, served
 from pytest_pveha.inventory import Inventory
-from pytest_pveha.inventory.people import COPY_NETWORK
 from pytest_pveha.inventory.power import means_of
+from pytest_pveha.inventory.responsibility import COPY_NETWORK
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.backups import backups_with
 from pytest_pveha.observe.watchers.agents import lacks_agent

@@ -5,8 +5,9 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from typing import NamedTuple
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, NotMet, UsageError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import CantTell, NotMet, UsageError
+from pytest_pveha.base.passes import no_pass
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
@@ -31,7 +32,6 @@ from pytest_pveha.observe.watchers.sampler_process import sampler
 from pytest_pveha.observe.watchers.slow_probes import SlowProbes, slow_probes
 from pytest_pveha.observe.watchers.vm_counters import vm_counters
 from pytest_pveha.observe.watchers.witness import Witness
-from pytest_pveha.passes import no_pass
 from pytest_pveha.scenario.answer_times import AnswerTimes
 from pytest_pveha.scenario.guest_networks import GuestNetworks
 from pytest_pveha.scenario.objectives import Objectives

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Final
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, NotMet, SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.judge import downtime, write_stall
 from pytest_pveha.logbook.journal import Line, of_kind
@@ -20,7 +20,7 @@ from pytest_pveha.observe.logs.shutdowns import how_it_ended
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import Snapshot, take
-from pytest_pveha.readiness.again import NOT_AS_READY, RepeatedChecks
+from pytest_pveha.readiness.after_each_test import NOT_AS_READY, RepeatedChecks
 from pytest_pveha.readiness.releases import HALF_UPGRADED, warnings_of
 from pytest_pveha.scenario.audits import LEFT_IN_GUEST
 from pytest_pveha.scenario.claims import Claims

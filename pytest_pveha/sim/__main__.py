@@ -13,8 +13,8 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
-lazy from pytest_pveha.clock import SECOND, LiveClock
-lazy from pytest_pveha.sim.points import DefectError
+lazy from pytest_pveha.base.clock import SECOND, LiveClock
+lazy from pytest_pveha.sim.hook_points import DefectError
 lazy from pytest_pveha.sim.site import SimulatedSite
 lazy from pytest_pveha.sim.spec import SiteSpec
 

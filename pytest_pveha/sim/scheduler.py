@@ -47,9 +47,9 @@ from heapq import heapify, heappop, heappush
 from pathlib import Path
 from typing import Any, cast
 
-from pytest_pveha import linux
-from pytest_pveha.clock import SECOND, LiveClock
-from pytest_pveha.sim.gate import Gone
+from pytest_pveha.base import linux
+from pytest_pveha.base.clock import SECOND, LiveClock
+from pytest_pveha.sim.thread_access import Gone
 from pytest_pveha.sim.timeline import Timeline
 
 _log = logging.getLogger(__name__)

@@ -24,8 +24,8 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from pytest_pveha.sim.forwards import HOST, forwards
+from pytest_pveha.sim.hook_points import DefectError
 from pytest_pveha.sim.monitoring import Monitoring
-from pytest_pveha.sim.points import DefectError
 from pytest_pveha.sim.scheduler import Scheduled, Scheduler
 from pytest_pveha.sim.servers.bmc import NodeBmc
 from pytest_pveha.sim.servers.certs import Authority, of_guest

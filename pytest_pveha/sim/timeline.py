@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from heapq import heappop, heappush
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 
 
 @dataclass(order=True, slots=True)

@@ -12,7 +12,6 @@ from http import HTTPStatus
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
-from pytest_pveha.sim.gate import WorldGate
 from pytest_pveha.sim.scheduler import Scheduler
 from pytest_pveha.sim.servers.certs import NodeCertificate
 from pytest_pveha.sim.servers.guests import GuestPort
@@ -20,6 +19,7 @@ from pytest_pveha.sim.servers.https_server import HttpsServer
 from pytest_pveha.sim.servers.ipmi import BmcServer
 from pytest_pveha.sim.servers.ports import TcpPort, UdpPort
 from pytest_pveha.sim.servers.ssh import SshServers
+from pytest_pveha.sim.thread_access import WorldGate
 
 TYPING = 60.0
 """Real seconds that a typed command may take; no result depends on it."""

@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 from enum import StrEnum
 
-from pytest_pveha.terms.changes import Change
 from pytest_pveha.terms.digests import difference
 from pytest_pveha.terms.ha_defaults import same_resource
 from pytest_pveha.terms.requests import GUESTS, NODE, NODE_FILES, OPTIONS, POOL, RESOURCES
 from pytest_pveha.terms.tasks import ChangeKind
+from pytest_pveha.terms.who_changed import Change
 
 Configured = Mapping[str, Mapping[str, str]]
 """Part → its items and their states. A part is ``node pve1``, ``pool rbd``, ``vm:101``, ``HA resources`` or a

@@ -9,7 +9,7 @@ from functools import wraps
 from inspect import BoundArguments, Parameter, isfunction
 from typing import Any, Final, NamedTuple
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.terms.signatures import annotations_of, signature
 
 GUEST = "guest"

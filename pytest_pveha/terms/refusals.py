@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.errors import PreflightRefused, printable
+from pytest_pveha.base.errors import PreflightRefused, printable
 from pytest_pveha.terms.finding import Code, Finding, carrying, define, literal
 from pytest_pveha.terms.packages import Program, install_command
 

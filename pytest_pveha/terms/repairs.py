@@ -5,12 +5,12 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from pytest_pveha.errors import printable
+from pytest_pveha.base.errors import printable
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import NextStep
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.lists import listed
-from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.pasteable_paths import shell_word
 
 REPAIR: Final = "repair"
 """The field of a finding that has its ``remedy`` and its ``commands`` for the list."""

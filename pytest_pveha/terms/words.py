@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
-from pytest_pveha.errors import printable
+from pytest_pveha.base.errors import printable
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.pytest_ids import file_of, without_target
 

@@ -9,7 +9,7 @@ from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.results.report import margins, scenarios
 from pytest_pveha.results.report.findings import Problem, findings
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.values import read_test
+from pytest_pveha.results.report.verdict_values import read_test
 from pytest_pveha.terms import durations, left_out
 from pytest_pveha.terms.finding import Code
 from tests.browser.made_runs import made_run

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import AuthRefused, InventoryError, SiteError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import AuthRefused, InventoryError, SiteError
 from pytest_pveha.handles.monitoring import AlertCommand, Monitoring, monitoring_of
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.run.notify import notify_verdict

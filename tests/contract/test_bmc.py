@@ -6,13 +6,13 @@ from dataclasses import dataclass
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import AuthRefused, ProtocolError, Unreachable
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, Unreachable
 from pytest_pveha.handles.bmc import Bmc, LoginRefused, PowerCommand
 from pytest_pveha.handles.wire.ipmi import IpmiBmc
 from pytest_pveha.handles.wire.redfish import RedfishBmc
 from pytest_pveha.handles.wire.tls import Trust
-from pytest_pveha.observe.site_facts.identity import _same_uuid
+from pytest_pveha.observe.site_facts.bmc_identity import _same_uuid
 from pytest_pveha.sim.servers.bmc import POWER_UNIT, SENSOR_SPECIFIC, SelEntry
 from tests.support.bmc_bench import PASSWORD, USER, Bench, Machine, RedfishBench, bmc, redfish
 from tests.support.proof import quick_first

@@ -6,15 +6,15 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.base.clock import Deadline, LiveClock
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.cli.describe.access import Access, first_look
 from pytest_pveha.cli.describe.describe import Description, read_blocks
 from pytest_pveha.cli.describe.draft import Draft, as_inventory
 from pytest_pveha.cli.describe.forwards import Forwards
 from pytest_pveha.cli.describe.rehearsal import rehearsal
-from pytest_pveha.cli.describe.source import Source
+from pytest_pveha.cli.describe.site_access import Source
 from pytest_pveha.cli.describe.yaml_text import YamlText
-from pytest_pveha.clock import Deadline, LiveClock
-from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.wire.pve_api import PveApi, Reply
 from pytest_pveha.inventory import load
 

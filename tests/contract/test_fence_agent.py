@@ -23,8 +23,8 @@ sys.path.append(str(Path(__file__).parents[1] / "daemons"))
 
 import boards
 
-from pytest_pveha.clock import Deadline, LiveClock
-from pytest_pveha.errors import InventoryError, ProtocolError, SiteError, Unreachable
+from pytest_pveha.base.clock import Deadline, LiveClock
+from pytest_pveha.base.errors import InventoryError, ProtocolError, SiteError, Unreachable
 from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.faults.safety import dead_man
 from pytest_pveha.handles.bmc import NOT_INSTALLED, Bmc

@@ -11,14 +11,14 @@ from uuid import UUID
 
 import pytest
 
-from pytest_pveha.clock import Deadline, LiveClock
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline, LiveClock
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.fence_path import STDIN, FencePath
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.wire.ipmi import IpmiBmc
 from pytest_pveha.handles.wire.ssh import CommandResult
-from pytest_pveha.observe.site_facts.identity import _same_uuid
+from pytest_pveha.observe.site_facts.bmc_identity import _same_uuid
 from pytest_pveha.sim.servers.ports import Silence
 from tests.contract.test_bmc import KINDS, Pair, paired
 from tests.support.bmc_bench import PASSWORD, USER, Bench, Machine

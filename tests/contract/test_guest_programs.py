@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND, LiveClock
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import SECOND, LiveClock
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles import programs
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.site import Site

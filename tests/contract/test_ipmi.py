@@ -19,9 +19,9 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha import linux
-from pytest_pveha.clock import SECOND, Instant, LiveClock
-from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable
+from pytest_pveha.base import linux
+from pytest_pveha.base.clock import SECOND, Instant, LiveClock
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, SiteError, Unreachable
 from pytest_pveha.handles.wire import ipmi
 from pytest_pveha.handles.wire.ipmi import IpmiBmc
 from pytest_pveha.handles.wire.ipmi_words import meaning
@@ -261,7 +261,7 @@ def test_a_request_that_hangs_has_an_answer() -> None:
     """Should pyghmi wait for something that never comes, the helper says so itself: no deadline may end it there."""
     hanging = """
 import os, threading
-from pytest_pveha import linux
+from pytest_pveha.base import linux
 from pytest_pveha.handles.wire import ipmi_child
 ipmi_child.HANGS = 1
 ipmi_child.PyghmiSession.open = lambda link, request: threading.Event().wait()
@@ -484,7 +484,7 @@ def test_helpers_end_with_their_parent(bench: Bench, silent: str) -> None:
     """A parent killed by SIGKILL takes its helpers along, idle ones, those in mid-call, and the one that forks them."""
     program = """
 import sys
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.handles.wire import ipmi
 bmc = ipmi.IpmiBmc("127.0.0.1", int(sys.argv[1]), "pveha", sys.stdin.readline().rstrip("\\n").__str__, LiveClock())
 started, idle = ipmi._Child(ipmi._nursery), ipmi._Child(ipmi._nursery)
@@ -550,9 +550,9 @@ def test_a_missing_secret_leaves_no_session_at_the_other_bmcs() -> None:
     program = """
 import sys
 from types import SimpleNamespace as Some
-from pytest_pveha.cli.asking import _power_states
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import UsageError
+from pytest_pveha.cli.endpoint_answers import _power_states
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.handles.wire.ipmi import IpmiBmc
 def missing():
     sys.stdin.readline()

@@ -8,8 +8,8 @@ from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 
-from pytest_pveha.clock import SECOND, LiveClock
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND, LiveClock
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.wire.ipmi import IpmiBmc
 from tests.support.bmc_bench import PASSWORD, USER, Bench, bmc
 

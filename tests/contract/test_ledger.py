@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Deadline, LiveClock
+from pytest_pveha.base.clock import SECOND, Deadline, LiveClock
 from pytest_pveha.handles.guests.agent import AgentAway, ProgramResult
 from pytest_pveha.handles.guests.canary import LEASE, MARK, TAG, Canary, WriterStatus, nanoseconds, parse, sweep
 from pytest_pveha.handles.guests.guest import Guest

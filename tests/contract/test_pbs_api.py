@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable, UsageError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, SiteError, Unreachable, UsageError
 from pytest_pveha.handles.backup.pbs import Pbs, may_restore
 from pytest_pveha.handles.wire.pve_api import PveApi, Trust, pbs_api
 from pytest_pveha.sim.servers.certs import Authority

@@ -16,8 +16,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import Deadline, LiveClock
-from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, UnknownCertificate, Unreachable, UsageError
+from pytest_pveha.base.clock import Deadline, LiveClock
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, SiteError, UnknownCertificate, Unreachable, UsageError
 from pytest_pveha.handles.wire import pve_api
 from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Trust, api_path
 from tests.contract.https_kit import Answer, Server, Site, drip, reply, reset, stall, taking

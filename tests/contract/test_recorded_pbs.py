@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import NotMet, SiteError
+from pytest_pveha.base.errors import NotMet, SiteError
 from pytest_pveha.handles.backup.backups import NOT_OWNER, WRONG_KEY, Backups
 from pytest_pveha.handles.backup.pbs import AUDIT, Pbs
 from pytest_pveha.inventory.storage import Backup

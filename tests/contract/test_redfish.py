@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable, UsageError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, SiteError, Unreachable, UsageError
 from pytest_pveha.handles.wire import redfish
 from pytest_pveha.handles.wire.redfish import RedfishBmc
 from pytest_pveha.handles.wire.tls import Trust

@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 import pytest
 
-from pytest_pveha.clock import Instant
-from pytest_pveha.faults import rules
+from pytest_pveha.base.clock import Instant
+from pytest_pveha.faults import packet_filter
 from pytest_pveha.handles.storage import multipath
 from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.sim.spec import SiteSpec
@@ -74,7 +74,7 @@ def simulated(name: str) -> multipath.San:
     deadline = site.clock.deadline(60)
     (lun,) = multipath.read(node).luns
     if silent := tuple(lun.paths[number].port.partition(":")[0] for number in state.silent):
-        rules.add(node, "pveha-0-loss-1", rules.TrafficFilter(silent), deadline=deadline)
+        packet_filter.add(node, "pveha-0-loss-1", packet_filter.TrafficFilter(silent), deadline=deadline)
     elif not all(state.working):
         node.act(deadline, *multipath.set_path(lun.paths[0].device, "fail"))
     gate.play(state.after)

@@ -26,8 +26,8 @@ import pytest
 from paramiko.hostkeys import HostKeys
 from testinfra.modules.service import SystemdService
 
-from pytest_pveha.clock import Deadline, LiveClock
-from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable, UsageError
+from pytest_pveha.base.clock import Deadline, LiveClock
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, SiteError, Unreachable, UsageError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.wire import streams
 from pytest_pveha.handles.wire.first_contact import host_key, host_key_behind

@@ -7,10 +7,10 @@ import pytest
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.results.history.entry import HistoryEntry, entry
-from pytest_pveha.results.report.gaps import gaps
+from pytest_pveha.results.report.not_attempted import gaps
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
-from pytest_pveha.results.report.values import read_verdict
+from pytest_pveha.results.report.verdict_values import read_verdict
 from pytest_pveha.run.evacuations import DOWNTIME_NOT_GRANTED
 from pytest_pveha.scenario.roles import Hits, cast, leaders
 from tests.corpus.journals import journal

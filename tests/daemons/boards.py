@@ -7,7 +7,7 @@ from uuid import UUID
 
 from lab import AMPLE, Lab, Machine
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.handles.wire.ipmi import IpmiBmc
 
 USER = "pveha"

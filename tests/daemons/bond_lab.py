@@ -20,7 +20,7 @@ from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles import programs
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.guests.guest_devices import NicLink
-from pytest_pveha.handles.network import bonds, ring_cards
+from pytest_pveha.handles.network import bonds, underlying_nics
 from pytest_pveha.handles.node import Node
 from pytest_pveha.inventory import load
 from pytest_pveha.logbook.kinds import Trial
@@ -145,7 +145,7 @@ class Bench:
 
     def trial(self) -> list[Trial]:
         """Run the product's trial. Only its test guests differ: they are network namespaces."""
-        (bond,), remains = cables_of(NODE, ring_cards.wiring(self.node), NETWORKS)
+        (bond,), remains = cables_of(NODE, underlying_nics.wiring(self.node), NETWORKS)
         assert (bond.name, bond.members, bond.is_shared, remains) == ("bond0", [BAD, GOOD], True, [])
         observer = self.run.observer
         parts = SimpleNamespace(

@@ -20,8 +20,8 @@ from container import CACHE, dying_with_us, fetching
 from guests import OF_A_DISK, kernel
 from lab import tool
 
-from pytest_pveha.clock import Deadline, LiveClock
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline, LiveClock
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.guests.agent import Agent
 from pytest_pveha.handles.wire.pve_api import Reply
 

@@ -12,7 +12,7 @@ from typing import Any
 from boards import PASSWORD, USER, Board
 from lab import AMPLE, Lab, Machine, tool
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.node import Node

@@ -18,7 +18,7 @@ import pytest
 from packages import PACKAGES, lacks
 from ruamel.yaml import YAML
 
-from pytest_pveha.clock import Deadline, LiveClock
+from pytest_pveha.base.clock import Deadline, LiveClock
 from tests.support.closed_ports import closed_endpoints
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "pveha-tests"

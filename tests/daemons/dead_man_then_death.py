@@ -5,7 +5,7 @@ import signal
 import sys
 from pathlib import Path
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.connect import connect

@@ -21,7 +21,7 @@ from container import dying_with_us
 from debian_image import image
 from lab import AMPLE, BULK, Lab, Machine, tool
 
-from pytest_pveha.clock import READ
+from pytest_pveha.base.clock import READ
 
 TOOLS = ("qemu-system-x86_64", "qemu-img", "busybox", "cpio", "mke2fs", "ssh", "ssh-keygen")
 """What the host needs for such a node."""

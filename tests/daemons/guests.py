@@ -22,7 +22,7 @@ from container import CACHE, dying_with_us, fetching
 from lab import Lab, tool
 from ruamel.yaml import YAML
 
-from pytest_pveha.clock import SECOND, LiveClock
+from pytest_pveha.base.clock import SECOND, LiveClock
 
 CLOCK = LiveClock()
 NETWORK = "guests"

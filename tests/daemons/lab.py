@@ -21,7 +21,7 @@ from pathlib import Path
 import pytest
 from packages import PACKAGES, lacks
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.handles.wire import ipmi
 
 TAG = "pveha-lab-"

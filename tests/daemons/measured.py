@@ -25,7 +25,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha.clock import SECOND, LiveClock
+from pytest_pveha.base.clock import SECOND, LiveClock
 from pytest_pveha.judge.outages import Outage, outages
 from pytest_pveha.logbook.kinds import Samples
 from pytest_pveha.observe.watchers.sampler import FAST, PortTarget

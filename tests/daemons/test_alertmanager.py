@@ -14,7 +14,7 @@ from clusters import CLOCK, Cluster, eventually
 from lab import Lab, needs
 from small_site import SmallSite, tidy
 
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.wire.alertmanager import Alertmanager
 
 pytestmark = [

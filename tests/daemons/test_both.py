@@ -16,8 +16,8 @@ from clusters import TOKEN, Cluster
 from lab import AMPLE, needs
 from worlds import world_site
 
-from pytest_pveha.clock import SECOND, Clock, Deadline
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import SECOND, Clock, Deadline
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.network import LinkLoss, Partition, QdeviceLoss
 from pytest_pveha.handles.cluster import corosync

@@ -10,8 +10,8 @@ from canaries import CLOCK, FOLDER, Machine, disk, initramfs
 from lab import needs
 from worlds import embedded_site
 
-from pytest_pveha.clock import SECOND, Clock, Deadline
-from pytest_pveha.errors import Inconclusive, ProtocolError
+from pytest_pveha.base.clock import SECOND, Clock, Deadline
+from pytest_pveha.base.errors import Inconclusive, ProtocolError
 from pytest_pveha.handles.guests import guest_system
 from pytest_pveha.handles.guests.agent import Agent, CannotRun
 from pytest_pveha.handles.guests.guest import Guest

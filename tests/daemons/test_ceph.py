@@ -5,7 +5,7 @@ from ceph_lab import BACK, DOWN_OUT, PGS, POOL, PUBLIC, SETTLES, TOOLS, CephClus
 from clusters import CLOCK, eventually
 from lab import Lab, needs
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.ceph import serves, shell
 from pytest_pveha.handles.ceph.maps import CrushStep, Take
 from pytest_pveha.observe.ceph_facts import ceph_map

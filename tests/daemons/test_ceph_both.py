@@ -18,8 +18,8 @@ from ceph_lab import DOWN_OUT, PGS, POOL, SETTLES, TOOLS, CephCluster
 from lab import AMPLE, needs
 from worlds import world_site
 
-from pytest_pveha.clock import SECOND, Clock, Deadline
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.base.clock import SECOND, Clock, Deadline
+from pytest_pveha.base.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.ceph import CephNetworkCut, NooutSet, OsdKilled, OsdLost
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.handles.ceph import shell

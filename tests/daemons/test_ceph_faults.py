@@ -7,8 +7,8 @@ from ceph_lab import DOWN_OUT, SETTLES, TOOLS, CephCluster
 from clusters import CLOCK, eventually
 from lab import AMPLE, needs
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.faults import ceph as faults
 from pytest_pveha.faults.ceph import NooutSet, OsdKilled, OsdLost
 from pytest_pveha.faults.fault import Fault

@@ -16,8 +16,8 @@ from clusters import CLOCK, eventually
 from lab import AMPLE, needs
 from test_ceph_faults import left_alone, lost, made, undone
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import PreflightRefused, ProtocolError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import PreflightRefused, ProtocolError
 from pytest_pveha.faults.ceph_load import CephLoad, NoLoad, pool_for
 from pytest_pveha.handles.ceph.scratch_image import PROGRAM, check_tools
 from pytest_pveha.handles.shell import quote

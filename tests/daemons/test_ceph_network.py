@@ -10,7 +10,7 @@ from clusters import CLOCK, eventually
 from lab import AMPLE, needs
 from test_ceph_faults import left_alone, osd_map, undone
 
-from pytest_pveha.faults import rules
+from pytest_pveha.faults import packet_filter
 from pytest_pveha.faults.ceph import CephNetworkCut
 from pytest_pveha.observe.ceph_facts import ceph_map
 
@@ -78,7 +78,7 @@ def test_a_network_of_one_host(real_ceph: CephCluster, network: str) -> None:
     assert told["stall"] > 5
     undone(real_ceph, fault)
     for name in real_ceph.machines:
-        assert not rules.exist(real_ceph.node(name), TAG, CLOCK.deadline(AMPLE))
+        assert not packet_filter.exist(real_ceph.node(name), TAG, CLOCK.deadline(AMPLE))
 
 
 def test_a_cut_network_that_nobody_heals(real_ceph: CephCluster) -> None:

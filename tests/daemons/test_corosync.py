@@ -12,9 +12,9 @@ import pytest
 from clusters import CLOCK, TOKEN, Cluster, eventually
 from lab import AMPLE, needs
 
-from pytest_pveha.clock import SECOND, Deadline
-from pytest_pveha.errors import PreflightRefused, ProtocolError, Unreachable
-from pytest_pveha.faults import rules
+from pytest_pveha.base.clock import SECOND, Deadline
+from pytest_pveha.base.errors import PreflightRefused, ProtocolError, Unreachable
+from pytest_pveha.faults import packet_filter
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.network import LinkLoss, Partition
 from pytest_pveha.handles.cluster import corosync
@@ -149,7 +149,7 @@ def test_a_cut_is_only_of_what_was_asked(trio: Cluster) -> None:
         trio.machines["pve3"].run("ping", "-c", "1", "-W", "5", trio.machines["pve1"].addresses[network])
     for name, machine in trio.machines.items():
         assert machine.run("nft", "list", "tables") == f"table inet {TAG.replace('-', '_')}\n"
-        assert rules.exist(trio.node(name), TAG, CLOCK.deadline(AMPLE))
+        assert packet_filter.exist(trio.node(name), TAG, CLOCK.deadline(AMPLE))
     eventually(lambda: bool(re.search(r"packets [1-9]", trio.machines["pve3"].run("nft", "list", "ruleset"))), AMPLE)
     undone(trio, cut)
 
@@ -252,7 +252,7 @@ def test_a_node_without_power_is_missed_and_comes_back_as_another_boot(trio: Clu
     trio.boot(machine)
     eventually(lambda: "pve3" in _answering(trio), AMPLE)
     assert node.boot_id(CLOCK.deadline(AMPLE)) != before
-    assert not rules.exist(node, TAG, CLOCK.deadline(AMPLE))  # a reboot takes them
+    assert not packet_filter.exist(node, TAG, CLOCK.deadline(AMPLE))  # a reboot takes them
     undone(trio, cut)
 
 

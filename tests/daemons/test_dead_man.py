@@ -11,8 +11,8 @@ from container import RELEASES, Container
 from dead_man_then_death import UNDONE
 from worlds import booted_anew, embedded_site
 
-from pytest_pveha.clock import SECOND, Deadline, LiveClock
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.clock import SECOND, Deadline, LiveClock
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.runs_on_nodes import remembered

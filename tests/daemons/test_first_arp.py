@@ -9,7 +9,7 @@ from clusters import CLOCK, eventually
 from lab import AMPLE, needs, tool
 from test_neighbour import PORT, Played, played  # noqa: F401 (a fixture)
 
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.staging.moves.first_arp import PROGRAM
 
 pytestmark = [pytest.mark.daemons, pytest.mark.lab, needs("busybox")]

@@ -8,8 +8,8 @@ import pytest
 from guests import CLOCK, HTTP, Guest, Guests
 from lab import Lab, needs
 
-from pytest_pveha.clock import SECOND, Deadline
-from pytest_pveha.errors import Inconclusive, SiteError
+from pytest_pveha.base.clock import SECOND, Deadline
+from pytest_pveha.base.errors import Inconclusive, SiteError
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.nodes import watchdog
 from pytest_pveha.handles.site import Site

@@ -13,11 +13,11 @@ from boards import COMMAND, PASSWORD, USER, describe
 from container import dying_with_us
 from packages import PACKAGES, lacks
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import AuthRefused, Unreachable
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import AuthRefused, Unreachable
 from pytest_pveha.handles.bmc import PowerCommand
 from pytest_pveha.handles.wire.ipmi import IpmiBmc
-from pytest_pveha.observe.site_facts.identity import _same_uuid
+from pytest_pveha.observe.site_facts.bmc_identity import _same_uuid
 from pytest_pveha.sim.servers.bmc import SelEntry
 from tests.support import bmc_bench
 

@@ -8,8 +8,8 @@ from clusters import eventually
 from container import RELEASES, Container
 from worlds import world_site
 
-from pytest_pveha.clock import Clock, Deadline, LiveClock
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Clock, Deadline, LiveClock
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.guests.power_offs import power_offs
 from pytest_pveha.handles.node import JournalLine, Node

@@ -10,7 +10,7 @@ import pytest
 from ceph_lab import TOOLS
 from lab import AMPLE, BULK, NAMESPACES, RUN, cleared_away, left_of, needs, nobody_clears_away, tool
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 
 pytestmark = pytest.mark.daemons
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from lab import AMPLE, Lab, cleared_away, left_of, needs, nobody_clears_away, tool
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.handles.wire import ipmi
 
 pytestmark = [pytest.mark.daemons, needs()]

@@ -14,7 +14,7 @@ from played_storages import NODE, VAULT
 from san_lab import GROUP, PORTALS, VOLUME, WWID, Array, add_map, configure, san_addresses, working_paths
 from small_site import SmallSite, tidy
 
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.storage import StorageCut

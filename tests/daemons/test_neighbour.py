@@ -12,7 +12,7 @@ from bridge_node import NODE, PlayedNode
 from clusters import CLOCK, eventually
 from lab import AMPLE, needs, tool
 
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.backup import closed_network, neighbour
 from pytest_pveha.handles.backup.closed_network import ClosedBridges
 

@@ -16,14 +16,14 @@ from clusters import CLOCK, TOKEN, Cluster, eventually, host_key
 from debian_node import TOOLS, MixedCluster
 from lab import AMPLE, Lab, needs, tool
 
-from pytest_pveha.errors import HarmSeen, PreflightRefused, ProtocolError
-from pytest_pveha.faults import shaping
+from pytest_pveha.base.errors import HarmSeen, PreflightRefused, ProtocolError
+from pytest_pveha.faults import traffic_shaping
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.saturation import FULL, Saturation, streams_in
 from pytest_pveha.faults.slow_network import SlowNetwork, impairment
 from pytest_pveha.handles.cluster import ring_stats
 from pytest_pveha.handles.network.link_latency import echoes
-from pytest_pveha.handles.network.ring_cards import wiring
+from pytest_pveha.handles.network.underlying_nics import wiring
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.finding import carried_by
 
@@ -85,7 +85,7 @@ def slow(cluster: MixedCluster, links: tuple[int, ...], delay: float, jitter: fl
     rings = dict(cluster.rings)
     ways = tuple((GUEST, peer, link) for peer in NAMES[:2] for link in links)
     flows = [(f"eth{link + 1}", (rings[peer][link], 5405 + link)) for _, peer, link in ways]
-    hooks = ((GUEST, shaping.hooks(node, flows, CLOCK.deadline(AMPLE))),)
+    hooks = ((GUEST, traffic_shaping.hooks(node, flows, CLOCK.deadline(AMPLE))),)
     return SlowNetwork(TAG, (GUEST,), ways, hooks, IDS, astuple(ring_stats.timeouts(node)), delay, jitter, loss)
 
 
@@ -102,7 +102,7 @@ def test_corosync_tolerates_the_default_and_measures_it(cluster: MixedCluster) -
         commands = [
             "corosync-cmapctl runtime.config.totem.",
             "corosync-cmapctl -m stats",
-            f"tc -j -s qdisc show dev {shaping.device(TAG)}",
+            f"tc -j -s qdisc show dev {traffic_shaping.device(TAG)}",
             "tc -j qdisc show dev eth1",
             "tc filter show dev eth1 egress",
             "ip -j link show type ifb",
@@ -145,7 +145,7 @@ def test_a_shrinking_margin_ends_the_fault(cluster: MixedCluster) -> None:
 
 def test_a_loss_alone_is_seen_by_netem(cluster: MixedCluster) -> None:
     with in_force(cluster, replace(slow(cluster, (0,), 0.0, 0.0, 30.0), excess="much loss"), []):
-        assert shaping.counted(cluster.node(GUEST), TAG, CLOCK.deadline(AMPLE))[1] > 0
+        assert traffic_shaping.counted(cluster.node(GUEST), TAG, CLOCK.deadline(AMPLE))[1] > 0
 
 
 STACK = """
@@ -178,21 +178,23 @@ def test_existing_qdiscs_stay(cluster: MixedCluster) -> None:
     guest.run("ip", "address", "add", "2001:db8::1/64", "dev", "bond0", "nodad")
     for address, link in (("192.0.2.2", "vmbr0"), ("192.0.2.3", "vmbr0"), ("2001:db8::2", "bond0")):
         guest.run("ip", "neigh", "add", address, "lladdr", "02:00:00:00:00:01", "dev", link)
-    hooks = shaping.hooks(node, [(link, (address, 5405)) for link, address in targets.items()], deadline)
+    hooks = traffic_shaping.hooks(node, [(link, (address, 5405)) for link, address in targets.items()], deadline)
     assert [hook[1:3] for hook in hooks] == [(5405, True), (5405, True), (5406, False)]
 
-    shaping.add(node, TAG, hooks, ("delay", "5ms"), deadline)
+    traffic_shaping.add(node, TAG, hooks, ("delay", "5ms"), deadline)
     sends = "; ".join(f"echo >/dev/udp/{address}/{port}" for address in targets.values() for port in (5405, 5406))
     guest.run("bash", "-c", sends)
-    eventually(lambda: shaping.counted(node, TAG, deadline) == (3, 0), 10, "netem has passed on the chosen packets")
+    eventually(
+        lambda: traffic_shaping.counted(node, TAG, deadline) == (3, 0), 10, "netem has passed on the chosen packets"
+    )
     assert " 2 pkt" in guest.run("tc", "-s", "class", "show", "dev", "bond0.50", "classid", "1:10")
     for _ in range(2):
-        guest.run("sh", "-c", "\n".join(shaping.undo_script(TAG, hooks)))
+        guest.run("sh", "-c", "\n".join(traffic_shaping.undo_script(TAG, hooks)))
         assert guest.run("sh", "-c", SHOWN) == before
 
     guest.run("tc", "qdisc", "add", "dev", "vmbr0", "ingress")
     with pytest.raises(ProtocolError, match="has an ingress qdisc"):
-        shaping.hooks(node, [("vmbr0", ("192.0.2.2", 5405))], deadline)
+        traffic_shaping.hooks(node, [("vmbr0", ("192.0.2.2", 5405))], deadline)
 
 
 # --- saturation -------------------------------------------------------------------------------------------------------

@@ -12,14 +12,14 @@ from typing import Any, cast
 import pytest
 from lab import AMPLE, Lab, Machine, needs
 
+from pytest_pveha.base.clock import SECOND, LiveClock
 from pytest_pveha.cli.describe.applications import proposal
-from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.handles.connect import probed
 from pytest_pveha.handles.guests.guest import ClusteredService, Guest
 from pytest_pveha.inventory.workload import Probe
 from pytest_pveha.judge.claims import ClaimVerdict
-from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.intervals import Span
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.measured import Measured
 from pytest_pveha.judge.measures.downtimes import judge_downtime
 from pytest_pveha.judge.measures.durations import judge_recovery_time

@@ -6,13 +6,13 @@ import pytest
 from clusters import CLOCK, Cluster, eventually
 from lab import AMPLE, needs
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.faults.network import Partition, QdeviceLoss
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.cluster.corosync import Quorum, Ring
 from pytest_pveha.handles.guests.guest import Nodes
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.measures import quorum as quorum_measures
 from pytest_pveha.observe import quorum
 from pytest_pveha.observe.observer import Observer, View

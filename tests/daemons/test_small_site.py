@@ -19,8 +19,8 @@ from boards import Board
 from clusters import CLOCK, Cluster, eventually
 from lab import AMPLE, DEAF, needs, tool
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import AuthRefused, PreflightRefused, SiteError, Unreachable
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import AuthRefused, PreflightRefused, SiteError, Unreachable
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.peer_power_cut import PowerCutByPeer
 from pytest_pveha.faults.power import PowerCut
@@ -30,7 +30,7 @@ from pytest_pveha.handles.connect import connect
 from pytest_pveha.inventory import load
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts import fence_paths
-from pytest_pveha.observe.site_facts.identity import own_bmc
+from pytest_pveha.observe.site_facts.bmc_identity import own_bmc
 from pytest_pveha.observe.site_facts.reachable import answering
 
 pytestmark = [pytest.mark.daemons, needs("corosync", "sshd", "ssh-keygen", "ipmi_sim", "ipmitool")]

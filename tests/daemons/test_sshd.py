@@ -16,8 +16,8 @@ from clusters import CLOCK, eventually, give_sshd, host_key, make_key, target
 from lab import AMPLE, Lab, Machine, needs, tool
 from worlds import booted_anew, embedded_site
 
-from pytest_pveha.clock import SECOND, Clock, Deadline
-from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable
+from pytest_pveha.base.clock import SECOND, Clock, Deadline
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, SiteError, Unreachable
 from pytest_pveha.handles.cluster import migration
 from pytest_pveha.handles.node import BOOT_ID, PROCESSES, Node
 from pytest_pveha.handles.wire import ssh as ssh_module

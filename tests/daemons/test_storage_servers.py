@@ -16,8 +16,8 @@ from typing import cast
 import pytest
 from lab import AMPLE, Lab, Machine, needs
 
-from pytest_pveha.clock import Deadline, LiveClock
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.clock import Deadline, LiveClock
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node

@@ -10,8 +10,8 @@ import bcrypt
 import pytest
 from container import dying_with_us
 
-from pytest_pveha.clock import SECOND, LiveClock
-from pytest_pveha.errors import AuthRefused, ProtocolError, Unreachable
+from pytest_pveha.base.clock import SECOND, LiveClock
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, Unreachable
 from pytest_pveha.handles.wire.redfish import RedfishBmc
 from pytest_pveha.handles.wire.tls import Trust
 from pytest_pveha.sim.servers.certs import Authority

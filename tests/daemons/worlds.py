@@ -12,8 +12,8 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Clock, Deadline, Instant
-from pytest_pveha.errors import SiteError, Unreachable
+from pytest_pveha.base.clock import SECOND, Clock, Deadline, Instant
+from pytest_pveha.base.errors import SiteError, Unreachable
 from pytest_pveha.handles.backup.restored_guests import RestoredGuests
 from pytest_pveha.handles.ceph import Ceph
 from pytest_pveha.handles.cluster import cluster as cluster_handle

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.judge.rules import RULES
-from pytest_pveha.results.report import results
+from pytest_pveha.results.report import result_texts
 
 ROOT = Path(__file__).parents[2]
 PACKAGE = ROOT / "pytest_pveha"
@@ -66,7 +66,7 @@ def test_no_message_or_template_has_an_internal_word() -> None:
 
 def test_no_rule_is_shown_with_an_internal_word() -> None:
     assert "harm_to_bystanders" in RULES
-    assert [name for name in RULES if internal_words(results.measure_name(name))] == []
+    assert [name for name in RULES if internal_words(result_texts.measure_name(name))] == []
 
 
 @pytest.mark.parametrize(

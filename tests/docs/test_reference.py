@@ -11,9 +11,9 @@ import pytest
 from docs.update_blocks import PASSED_ON
 from pytest_pveha.faults.catalogue import FAULTS, Faults
 from pytest_pveha.hooks import fixtures
-from pytest_pveha.hooks.conclusion import REGRESSION, UNRECORDED, WARNED
+from pytest_pveha.hooks.closing_summary import REGRESSION, UNRECORDED, WARNED
 from pytest_pveha.inventory import load
-from pytest_pveha.observe.logs.news import HEADLINES
+from pytest_pveha.observe.logs.bad_log_lines import HEADLINES
 from pytest_pveha.plugin import SCOPES
 from pytest_pveha.run.plan import PlacedGuest, PlanScene, plan
 from pytest_pveha.run.selection.site_needs import WORDS

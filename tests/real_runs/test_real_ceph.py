@@ -15,15 +15,15 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.hooks.outages import longest_outage
 from pytest_pveha.judge import caveats
 from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.judge.stored_verdict import Stall
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.journal import Line, read
-from pytest_pveha.results.report import results, stalls
-from pytest_pveha.results.report.values import read_test, read_verdict
+from pytest_pveha.results.report import result_texts, stalls
+from pytest_pveha.results.report.verdict_values import read_test, read_verdict
 from pytest_pveha.run.planning.price import STALL
 
 HERE = Path(__file__).with_name("ceph")
@@ -86,7 +86,7 @@ def test_without_a_canary_elsewhere_a_stall_has_no_upper_bound() -> None:
 
 
 def test_writes_elsewhere_are_accepted_only_if_they_were_measured() -> None:
-    assert results.of_test(read_test(named(verdict(QUICK), HOST_LOSS))).word == results.PROVEN
+    assert result_texts.of_test(read_test(named(verdict(QUICK), HOST_LOSS))).word == result_texts.PROVEN
     for test in (named(verdict(LOSSES), HOST_LOSS), named(verdict(CUTS), "other-1-public")):
         assert (test["verdict"], test["findings"][0]["code"]) == ("not proven", "ceph-writes-not-measured")
 

@@ -8,7 +8,7 @@ import re
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from tests.real_runs.test_real_ceph import HERE, journal, moment, verdict
 
 pytestmark = pytest.mark.slow

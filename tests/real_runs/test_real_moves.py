@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.recovery_times import measured
 from pytest_pveha.judge.verdict import judge
 from tests.real_runs.test_real_ceph import HERE, journal, moment, verdict

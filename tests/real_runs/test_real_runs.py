@@ -12,7 +12,7 @@ import pytest
 
 from pytest_pveha.judge import caveats, classic
 from pytest_pveha.judge.caveats import Caveat
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.journal import Line, read

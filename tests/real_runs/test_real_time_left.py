@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.hooks.time_left import TimeLeft
 from tests.real_runs.test_real_ceph import journal
 

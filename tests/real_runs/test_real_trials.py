@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.staging.provision.batches import BatchState

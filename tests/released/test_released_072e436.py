@@ -8,14 +8,14 @@ from types import SimpleNamespace
 import pytest
 from releases import copy_suites, killed, let_production_crash, unpack
 
+from pytest_pveha.base.errors import UnsafeTarget
 from pytest_pveha.cli import parsed
 from pytest_pveha.cli.describe.draft import Draft, by_id
 from pytest_pveha.cli.describe.files import data_of, recorded
 from pytest_pveha.cli.init_update import CHANGED, UNCHANGED, update
-from pytest_pveha.errors import UnsafeTarget
 from pytest_pveha.inventory import load
 from pytest_pveha.logbook.journal import read
-from pytest_pveha.logbook.rules import other_rules
+from pytest_pveha.logbook.rules_version import other_rules
 from pytest_pveha.results.comparison.baseline import choose
 from pytest_pveha.results.history import history
 from pytest_pveha.run.approval import approved

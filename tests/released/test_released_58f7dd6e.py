@@ -12,7 +12,7 @@ from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.process import start
 from pytest_pveha.inventory import InventoryFile, consent_refusal, load
 from pytest_pveha.inventory.consent import price_refusal, window_refusal
-from pytest_pveha.inventory.people import FAULT_KINDS
+from pytest_pveha.inventory.responsibility import FAULT_KINDS
 from pytest_pveha.results.history import history
 from pytest_pveha.run.update.record import UpdateRecord, last_update
 from pytest_pveha.staging.moves.changes import name_of

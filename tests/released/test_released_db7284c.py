@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from releases import SITES, killed, lost, shape, unpack
 
-from pytest_pveha.faults import rules
+from pytest_pveha.faults import packet_filter
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.process import start
 from pytest_pveha.inventory import load
@@ -68,8 +68,8 @@ def test_a_killed_isolation_is_healed(shell: Shell, monkeypatch: pytest.MonkeyPa
         clock.sleep(10)
         reached = connect(site.inventory, clock)
         if isolate:
-            traffic = rules.TrafficFilter(tuple(left.params["addresses"]))
-            rules.add(reached.nodes["pve2"], left.params["tag"], traffic, deadline=clock.deadline(10))
+            traffic = packet_filter.TrafficFilter(tuple(left.params["addresses"]))
+            packet_filter.add(reached.nodes["pve2"], left.params["tag"], traffic, deadline=clock.deadline(10))
             clock.sleep(20)
         online = reached.cluster.membership(at=reached.cluster.endpoints[0]).online
         reached.close()

@@ -13,12 +13,12 @@ from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.process import start
 from pytest_pveha.inventory import load
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.evidence.manifest import write_manifest
 from pytest_pveha.logbook.evidence.verify import VerifyReport, verify_run
 from pytest_pveha.logbook.journal import Line, digest, read
-from pytest_pveha.logbook.rules import RULES, rules_of
+from pytest_pveha.logbook.rules_version import RULES, rules_of
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.results import history as earlier
 from pytest_pveha.results.history import folder

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from releases import unpack
 
-from pytest_pveha.acceptance.sources import read_sources
+from pytest_pveha.acceptance.source_runs import read_sources
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.logbook import upgrade
 from pytest_pveha.logbook.journal import of_kind, read

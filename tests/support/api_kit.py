@@ -4,8 +4,8 @@ from types import SimpleNamespace
 from typing import Any, cast
 from urllib.parse import unquote
 
-from pytest_pveha.clock import SECOND, Instant, LiveClock
-from pytest_pveha.errors import AuthRefused, ProtocolError
+from pytest_pveha.base.clock import SECOND, Instant, LiveClock
+from pytest_pveha.base.errors import AuthRefused, ProtocolError
 from pytest_pveha.handles.backup.backups import Backups
 from pytest_pveha.handles.guests.agent import Agent
 from pytest_pveha.handles.guests.guest import Guest

@@ -17,7 +17,7 @@ from typing import Any, NoReturn, Union, get_args, get_origin, get_type_hints
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Clock, Deadline, Decided, Instant
+from pytest_pveha.base.clock import SECOND, Clock, Deadline, Decided, Instant
 from pytest_pveha.handles.backup.backups import Backups
 from pytest_pveha.handles.backup.pbs import Pbs
 from pytest_pveha.handles.backup.restored_guests import RestoredGuests

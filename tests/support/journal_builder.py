@@ -6,7 +6,7 @@ from typing import Any
 
 from pytest_pveha.logbook import upgrade
 from pytest_pveha.logbook.journal import FIRST, Line, digest
-from pytest_pveha.logbook.rules import RULES
+from pytest_pveha.logbook.rules_version import RULES
 from pytest_pveha.logbook.upgrade.scenarios import with_scenarios
 
 S = 1_000_000_000

@@ -7,7 +7,7 @@ from typing import Any
 
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.interlock import SiteSurvey
-from pytest_pveha.faults.safety.objections.data import CephState
+from pytest_pveha.faults.safety.objections.ceph_data import CephState
 from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.handles.cluster.cluster import HaService, Rules
 from pytest_pveha.handles.guests.guest_devices import Hardware, hardware

@@ -26,7 +26,7 @@ from pathlib import Path
 from time import monotonic_ns
 from typing import Any
 
-from pytest_pveha.clock import SECOND, Instant, LiveClock
+from pytest_pveha.base.clock import SECOND, Instant, LiveClock
 from pytest_pveha.handles.sim_client.process import start
 from pytest_pveha.inventory import load
 from pytest_pveha.sim.world.pbs import DAY

@@ -8,7 +8,7 @@ import re
 import subprocess
 from functools import partial
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world.model import Guest
 from pytest_pveha.sim.world.world import World
 from tests.support.servers_kit import PlayingGate, shell, told

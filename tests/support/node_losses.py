@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from math import inf
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world.guest_services import has_network, serves_all
 from pytest_pveha.sim.world.world import World
 from tests.support.lasting_site import in_fork, wait

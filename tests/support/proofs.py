@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from pathlib import Path
 
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.proofs import Cell, proofs
 from pytest_pveha.judge.verdict import judge_facts
 from pytest_pveha.logbook.journal import Line, read

@@ -6,8 +6,8 @@ from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any, cast
 
-from pytest_pveha.clock import SECOND, Instant
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.base.clock import SECOND, Instant
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.handles.guests.agent import inside
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from pytest_pveha.errors import PvehaError
+from pytest_pveha.base.errors import PvehaError
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.sim_client import process as simulator_process

@@ -6,12 +6,12 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.gate import Gone
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.servers.commands import COMMANDS
 from pytest_pveha.sim.servers.programs import run_program
 from pytest_pveha.sim.servers.shell import Result, Shell
 from pytest_pveha.sim.spec import SiteSpec
+from pytest_pveha.sim.thread_access import Gone
 from pytest_pveha.sim.timeline import Timeline
 from pytest_pveha.sim.world.model import Node
 from pytest_pveha.sim.world.world import World

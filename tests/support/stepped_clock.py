@@ -4,8 +4,8 @@ import threading
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 
-from pytest_pveha.clock import SECOND, Deadline, Instant, LiveClock
-from pytest_pveha.errors import TimedOut
+from pytest_pveha.base.clock import SECOND, Deadline, Instant, LiveClock
+from pytest_pveha.base.errors import TimedOut
 
 
 class SteppedClock(LiveClock):

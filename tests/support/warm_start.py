@@ -32,7 +32,7 @@ from typing import Any
 
 from _pytest.config import default_plugins
 
-from pytest_pveha import linux
+from pytest_pveha.base import linux
 from tests.support import cpu_times, shortcuts, time_budget
 
 SUPERVISOR = "pytest_pveha.cli.supervisor_process"
@@ -324,7 +324,7 @@ def main() -> None:
     templates = import_module("pytest_pveha.results.report.html").templates()
     for name in templates.list_templates():
         templates.get_template(name)
-    import_module("pytest_pveha.build").build()  # it reads every file of the package
+    import_module("pytest_pveha.base.build").build()  # it reads every file of the package
     for plugin in metadata.entry_points(group="pytest11"):
         plugin.load()
     gc.freeze()

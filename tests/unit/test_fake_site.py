@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.base.errors import Unreachable
 from tests.support.fake_site import SOON, fake_node, fake_observer, fake_site, printed
 
 

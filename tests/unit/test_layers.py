@@ -13,6 +13,7 @@ from tests.support.syntax import statements
 PACKAGE = Path(__file__).parents[2] / "pytest_pveha"
 
 INSIDE = {
+    "base": {"errors", "clock", "passes", "extensions", "whole_files", "site_commands", "linux", "build"},
     "logbook": {"evidence"},
     "handles": {"wire", "drivers", "sim_client", "programs"},
     "observe": {"failover"},
@@ -21,9 +22,20 @@ INSIDE = {
     "run": {"selection", "planning", "forecast", "update"},
     "cli": {"assess", "runbook", "describe"},
 }
-"""Package → its subpackages that are parts with rules of their own. Any other subpackage belongs to its package."""
+"""Package → its subpackages and files that are parts with rules of their own. The others belong to their package."""
 
-EVERYBODY = {"errors", "clock", "passes", "extensions", "whole_files", "site_commands", "linux", "terms", "programs"}
+EVERYBODY = {
+    "base",
+    "errors",
+    "clock",
+    "passes",
+    "extensions",
+    "whole_files",
+    "site_commands",
+    "linux",
+    "terms",
+    "programs",
+}
 """What every part may import; ``clock`` itself needs errors and passes alone."""
 
 FIELD = {"inventory", "handles", "failover", "observe", "logbook"}
@@ -34,6 +46,7 @@ RESULTS = {"judge", "evidence", "report", "history", "comparison"}
 
 ALLOWED: dict[str, set[str]] = {
     "__init__": set(),
+    "base": set(),
     "build": set(),
     "errors": set(),
     "clock": set(),
@@ -89,10 +102,9 @@ ALLOWED: dict[str, set[str]] = {
         "incident", "handles", "forecast", "build", "__init__",
     },
     "update": {*FIELD, "faults", "moves", "healing", "scenario", "selection", "run", "planning", "readiness", "trials"},
-    "event": {"faults", "scenario", "selection", "run"},
     "hooks": {
         *FIELD, "readiness", "faults", "judge", "report", "history", "overview", "scenario", "selection", "run",
-        "planning", "event", "acceptance", "update", "moves",
+        "planning", "acceptance", "update", "moves",
     },
     "plugin": {"hooks"},
     "sim": set(),
@@ -111,7 +123,7 @@ may grow."""
 
 @cache
 def top(path: Path, package: Path) -> str:
-    """The package or module at the top: ``handles`` for ``handles/wire/ssh.py``, ``clock`` for ``clock.py``."""
+    """The package or module at the top: ``handles`` for ``handles/wire/ssh.py``, ``api`` for ``api.py``."""
     return path.relative_to(package).parts[0].removesuffix(".py")
 
 
@@ -120,7 +132,8 @@ def part(path: Path, package: Path) -> str:
     """The part a file belongs to: ``wire`` for ``handles/wire/ssh.py``, ``handles`` for ``handles/nodes/boot.py``."""
     _, *below = path.relative_to(package).parts
     outer = top(path, package)
-    return below[0] if below and below[0] in INSIDE.get(outer, ()) else outer
+    inner = below[0].removesuffix(".py") if below else ""
+    return inner if inner in INSIDE.get(outer, ()) else outer
 
 
 def reached_from[Key](start: Key, imports: Mapping[Key, set[Key]]) -> set[Key]:

@@ -8,7 +8,7 @@ import pytest
 from pydantic import TypeAdapter, ValidationError
 from ruamel.yaml import YAML
 
-from pytest_pveha.errors import EvidenceError, UsageError
+from pytest_pveha.base.errors import EvidenceError, UsageError
 from pytest_pveha.inventory.values import Label
 from pytest_pveha.logbook import journal
 from pytest_pveha.logbook.evidence.sshsig import read_allowed

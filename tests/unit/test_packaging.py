@@ -11,7 +11,7 @@ from zipfile import ZipFile
 
 import pytest
 
-from pytest_pveha.build import build, checksum, commit
+from pytest_pveha.base.build import build, checksum, commit
 
 ROOT = Path(__file__).parents[2]
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]

@@ -9,14 +9,14 @@ from pathlib import Path
 from pytest_pveha.acceptance.earlier_records import read_record, record_folders
 from pytest_pveha.acceptance.incidents import analyses_in
 from pytest_pveha.acceptance.inputs import INPUTS, RecordInputs
-from pytest_pveha.acceptance.rows import EarlierRecord
 from pytest_pveha.acceptance.sealed_runs import MissingRun
-from pytest_pveha.acceptance.sources import is_harmless, remembered_runs, run_id_of
+from pytest_pveha.acceptance.source_runs import is_harmless, remembered_runs, run_id_of
 from pytest_pveha.acceptance.status import Archive
+from pytest_pveha.acceptance.stored_record import EarlierRecord
 from pytest_pveha.inventory.objectives import as_json
 from pytest_pveha.logbook.evidence.manifest import INCIDENTS, RECORDS, SealFinding, check_sealed_files
 from pytest_pveha.logbook.later_heals import was_healed
-from pytest_pveha.logbook.rules import RULES
+from pytest_pveha.logbook.rules_version import RULES
 from pytest_pveha.logbook.stored_files import stored_verdict
 from pytest_pveha.results.comparison.changes import opening
 from pytest_pveha.results.history.runs import run_folders

@@ -12,18 +12,18 @@ from itertools import accumulate
 from pathlib import Path
 from typing import Final
 
-from pytest_pveha import extensions
 from pytest_pveha.acceptance.incidents import read_analyses
 from pytest_pveha.acceptance.inputs import RecordInputs
-from pytest_pveha.acceptance.sources import gap_of_killed, read_run
+from pytest_pveha.acceptance.source_runs import gap_of_killed, read_run
 from pytest_pveha.acceptance.status import Archive
-from pytest_pveha.errors import EvidenceError
+from pytest_pveha.base import extensions
+from pytest_pveha.base.errors import EvidenceError
+from pytest_pveha.base.sealed_folders import JOURNAL
 from pytest_pveha.logbook.journal import Line, read, read_unverified, verify
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.folder import finished_part, read_folder
 from pytest_pveha.results.history.history import without_former_guests
 from pytest_pveha.results.overview.site import DeclaredSite
-from pytest_pveha.terms.sealed import JOURNAL
 
 _WORTH_PROCESSES: Final = 20_000_000
 """The bytes of journals from which further processes save more time than their start takes."""

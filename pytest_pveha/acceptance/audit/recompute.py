@@ -7,18 +7,19 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from pytest_pveha import extensions
 from pytest_pveha.acceptance.audit import inputs_check
 from pytest_pveha.acceptance.audit.differing_rows import differences
 from pytest_pveha.acceptance.audit.judged_again import archive_of, judge_runs
-from pytest_pveha.acceptance.document import document
 from pytest_pveha.acceptance.folder import PDF, dumped, rendered
 from pytest_pveha.acceptance.inputs import FIRST_RULES, INPUTS, RecordInputs
 from pytest_pveha.acceptance.pdf import renderer
-from pytest_pveha.acceptance.sources import signing_key_of
+from pytest_pveha.acceptance.record_text import document
+from pytest_pveha.acceptance.source_runs import signing_key_of
 from pytest_pveha.acceptance.status import Archive, without_garbage_collection
-from pytest_pveha.build import is_our_code
-from pytest_pveha.errors import EvidenceError
+from pytest_pveha.base import extensions
+from pytest_pveha.base.build import is_our_code
+from pytest_pveha.base.errors import EvidenceError
+from pytest_pveha.base.sealed_folders import JOURNAL
 from pytest_pveha.judge.records import mapping
 from pytest_pveha.logbook.evidence.manifest import (
     RECORD,
@@ -29,12 +30,11 @@ from pytest_pveha.logbook.evidence.manifest import (
     is_plain_file,
 )
 from pytest_pveha.logbook.evidence.verify import Recomputation, sources_of
-from pytest_pveha.logbook.rules import RULES, rules_of
+from pytest_pveha.logbook.rules_version import RULES, rules_of
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.folder import CantJudgeHere
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
-from pytest_pveha.terms.sealed import JOURNAL
 
 _MOST_ROWS: Final = 20
 _OF_ONE_PRINT: Final = re.compile(rb"\(D:\d{14}[-+]\d\d'\d\d'\)|\[<[0-9a-f]{32}><[0-9a-f]{32}>\]")

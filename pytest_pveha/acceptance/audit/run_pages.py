@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from pytest_pveha.build import is_our_code
+from pytest_pveha.base.build import is_our_code
 from pytest_pveha.logbook.evidence.manifest import is_plain_file, read_as_sealed
 from pytest_pveha.logbook.evidence.verify import Recomputation
 from pytest_pveha.results.report.files import DRAWN_BY, environment_of, sealed_reports

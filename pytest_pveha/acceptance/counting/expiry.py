@@ -10,7 +10,7 @@ from pytest_pveha.acceptance.concessions import other_drills, tightened
 from pytest_pveha.acceptance.counting import reasons
 from pytest_pveha.acceptance.counting.newest_results import NewestResults
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
-from pytest_pveha.acceptance.stored import Setting
+from pytest_pveha.acceptance.stored_ids_and_settings import Setting
 from pytest_pveha.results.comparison.changes import digests_differ
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.terms.configuration import Topic

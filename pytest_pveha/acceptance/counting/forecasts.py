@@ -8,8 +8,8 @@ from typing import Final
 
 from pytest_pveha.acceptance.counting import reasons
 from pytest_pveha.acceptance.counting.expiry import FreshResults
-from pytest_pveha.acceptance.rows import Incident
 from pytest_pveha.acceptance.sealed_runs import SourceRun
+from pytest_pveha.acceptance.stored_record import Incident
 from pytest_pveha.judge.recovery import GuestRecovery, with_needs, with_neighbours
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED
 from pytest_pveha.judge.stored_come_back import InTime

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from pytest_pveha.acceptance.counting.check_answers import is_only_rebalancing
 from pytest_pveha.acceptance.refusal_codes import is_caused_by_cluster
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
-from pytest_pveha.acceptance.stored import ListedTest
+from pytest_pveha.acceptance.stored_ids_and_settings import ListedTest
 from pytest_pveha.judge import classic
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.terms import left_out

@@ -7,9 +7,9 @@ from functools import cached_property
 from typing import Final
 
 from pytest_pveha.acceptance.changes import SiteState, Versions
-from pytest_pveha.acceptance.rows import Incident
 from pytest_pveha.acceptance.sealed_runs import MissingRun, SourceRun
-from pytest_pveha.acceptance.stored import Json, Setting, settings_of
+from pytest_pveha.acceptance.stored_ids_and_settings import Json, Setting, settings_of
+from pytest_pveha.acceptance.stored_record import Incident
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.objectives import as_json
 from pytest_pveha.inventory.waivers import waivers_on

@@ -12,7 +12,7 @@ from pytest_pveha.acceptance.proving.gaps import ProofGap
 from pytest_pveha.acceptance.proving.nodes import Nodes
 from pytest_pveha.acceptance.proving.restores import restorable
 from pytest_pveha.acceptance.sealed_runs import SourceRun
-from pytest_pveha.acceptance.stored import Setting
+from pytest_pveha.acceptance.stored_ids_and_settings import Setting
 from pytest_pveha.acceptance.what_counts import ClassicResult, Evidence
 from pytest_pveha.inventory.power import controls, means_of
 from pytest_pveha.judge.caveats import Caveat

@@ -1,10 +1,10 @@
-"""The gaps of a guest that needs another machine. ``judge/needs.py`` has what its copy has shown."""
+"""The gaps of a guest that needs another machine. ``judge/guest_dependencies.py`` has what its copy has shown."""
 
 from collections.abc import Iterator, Sequence
 from math import ceil
 from typing import Final
 
-from pytest_pveha.acceptance.boots import lacked_alone
+from pytest_pveha.acceptance.known_boots import lacked_alone
 from pytest_pveha.acceptance.model import Requirement
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import ProofGap

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Final
 
-from pytest_pveha.acceptance.boots import had_boot
+from pytest_pveha.acceptance.known_boots import had_boot
 from pytest_pveha.acceptance.model import Requirement
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import Lack, ProofGap

@@ -10,9 +10,9 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from math import ceil
 
-from pytest_pveha.acceptance.boots import timed_in
 from pytest_pveha.acceptance.counting.expiry import OF_A_FORECAST
 from pytest_pveha.acceptance.counting.forecasts import GuestAnswer
+from pytest_pveha.acceptance.known_boots import timed_in
 from pytest_pveha.acceptance.model import Proof, Requirement
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import Lack, ProofGap
@@ -20,10 +20,10 @@ from pytest_pveha.acceptance.proving.guest_needs import crowded, lacks_something
 from pytest_pveha.acceptance.proving.restores import why_not_restored
 from pytest_pveha.acceptance.proving.shared_software import shared_software
 from pytest_pveha.acceptance.sealed_runs import SourceRun
-from pytest_pveha.acceptance.stored import Setting
+from pytest_pveha.acceptance.stored_ids_and_settings import Setting
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory.selected_guests import by_rules
-from pytest_pveha.judge.naming import stayed_down
+from pytest_pveha.judge.display_names import stayed_down
 from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.logbook.kinds import Timed

@@ -8,7 +8,7 @@ from pytest_pveha.acceptance.model import READY, Requirement
 from pytest_pveha.acceptance.proving import cables, gaps
 from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.judge.naming import with_target
+from pytest_pveha.judge.display_names import with_target
 from pytest_pveha.terms import left_out, verdicts, words
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.guest_id import is_guest

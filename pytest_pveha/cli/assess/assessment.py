@@ -8,14 +8,14 @@ from shlex import quote
 from typing import Any, Literal
 
 from pytest_pveha import __version__
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.cli.assess.assessed_site import bare_site, declared, self_described
 from pytest_pveha.cli.assess.checking import Checked, Need, check_all
 from pytest_pveha.cli.assess.outage import read_outage
-from pytest_pveha.cli.assess.situation import Situation, situation
-from pytest_pveha.cli.assess.stuck import ways_out_of
-from pytest_pveha.cli.assess.subject import bare_site, declared, self_described
+from pytest_pveha.cli.assess.outage_text import Situation, situation
+from pytest_pveha.cli.assess.stuck_guests import ways_out_of
 from pytest_pveha.cli.assess.ways_in import WayIn
 from pytest_pveha.cli.runbook.ways_out import ROOM_LOST, WayOut
-from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.rooms import stretched_rooms

@@ -6,16 +6,16 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
+from pytest_pveha.base.errors import AuthRefused, SiteError
+from pytest_pveha.cli.assess.assessed_site import AssessedSite, observer_of
 from pytest_pveha.cli.assess.interlock_rules import interlock_rules
-from pytest_pveha.cli.assess.subject import AssessedSite, observer_of
-from pytest_pveha.errors import AuthRefused, SiteError
 from pytest_pveha.faults.safety.objections.codes import ObjectionKind, cause_of
 from pytest_pveha.handles.cluster.migration import known_by_file, refusals
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import not_there, unless
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness import backups, ceph, migration, organisation, outage, storage
+from pytest_pveha.readiness import backups, ceph, migration, organisation, outage_autostart, storage
 from pytest_pveha.readiness.bmcs import bmcs_respond
 from pytest_pveha.readiness.check import NO_RIGHT, UNDECLARED, Check, CheckResult
 from pytest_pveha.readiness.checks import checks_about
@@ -65,7 +65,9 @@ def check_all(subject: AssessedSite, tell: Callable[[str], None]) -> Checked:
         tell(f"checking: {_name(check)}")
         if not subject.declared:  # no run follows, so nothing is refused
             return replace(_without_inventory(subject, check, checked), check=replace(check, blocks=False))
-        if check.name in (bmcs_respond.name, outage.STAYS_OFF.name) and any(node.bmc for node in subject.site.nodes):
+        if check.name in (bmcs_respond.name, outage_autostart.STAYS_OFF.name) and any(
+            node.bmc for node in subject.site.nodes
+        ):
             return checked.lacks("bmc", check)
         return ask_check(check, observer)
 
@@ -102,7 +104,7 @@ def _further_checks(subject: AssessedSite, checked: Checked) -> list[Check]:
         if site.backups is None:
             checked.lacks("inventory", backups.covered)
         return []
-    for check in (organisation.runbook(subject.inventory), outage.after_outage(site.nodes)):
+    for check in (organisation.runbook(subject.inventory), outage_autostart.after_outage(site.nodes)):
         checked.lacks("inventory", check)
     checks = list(interlock_rules(subject.inventory, has_ceph=site.has_ceph))
     if subject.logins:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from math import ceil
 from typing import NamedTuple
 
-from pytest_pveha.cli.assess.situation import RUNS, GuestNow, Situation
+from pytest_pveha.cli.assess.outage_text import RUNS, GuestNow, Situation
 from pytest_pveha.run.forecast.topology import GuestPart, NodePart
 from pytest_pveha.run.forecast.what_if import FailureRow, WhatIf
 from pytest_pveha.terms.counts import counted

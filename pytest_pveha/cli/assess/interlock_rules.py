@@ -6,9 +6,9 @@ from itertools import product
 
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.interlock import Rule, SiteSurvey
-from pytest_pveha.faults.safety.objections import data, guests, manager, storages, votes
+from pytest_pveha.faults.safety.objections import ceph_data, guests, manager, storages, votes
 from pytest_pveha.faults.safety.objections.codes import Objections
-from pytest_pveha.handles.network.ring_cards import wiring
+from pytest_pveha.handles.network.underlying_nics import wiring
 from pytest_pveha.handles.storage import replication
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, unless, yes
@@ -53,7 +53,7 @@ def interlock_rules(inventory: InventoryFile, *, has_ceph: bool) -> Iterator[Che
     def ceph_routes(observer: Observer) -> Answer:
         nodes = observer.site.nodes
         nodes.each(wiring)  # raises without SSH, so that the check is listed among those that need it
-        return objections(observer, [[name] for name in nodes.names], data.routes)
+        return objections(observer, [[name] for name in nodes.names], ceph_data.routes)
 
     yield of_cluster(
         "Corosync votes", "Corosync runs as configured", _all_counted, votes.two_halves, votes.override, votes.config

@@ -5,8 +5,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import in_parallel, one_pass
 from pytest_pveha.handles.ceph.api import PoolSize
 from pytest_pveha.handles.ceph.status import CephStatus
 from pytest_pveha.handles.cluster.cluster import NOBODY, GuestRow, Manager, Membership
@@ -14,8 +15,7 @@ from pytest_pveha.handles.node import JournalLine, Node
 from pytest_pveha.handles.nodes.logs import searched_journal
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
-from pytest_pveha.passes import in_parallel, one_pass
-from pytest_pveha.readiness.quiet import WEEK
+from pytest_pveha.readiness.watchdog_history import WEEK
 from pytest_pveha.run.forecast.ceph_loss import CEPH_TYPES
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.guest_id import GuestId

@@ -5,8 +5,9 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from pytest_pveha.clock import Clock, Deadline
-from pytest_pveha.errors import AuthRefused, SiteError, Unreachable
+from pytest_pveha.base.clock import Clock, Deadline
+from pytest_pveha.base.errors import AuthRefused, SiteError, Unreachable
+from pytest_pveha.base.passes import AT_ONCE, in_parallel, one_pass
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.cluster.migration import known_by_file
 from pytest_pveha.handles.node import Node
@@ -14,7 +15,6 @@ from pytest_pveha.handles.wire.piped_shell import OwnSsh, PeerNode, PipedShell, 
 from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Reply, Trust
 from pytest_pveha.handles.wire.pvesh import Pvesh, PveshShell
 from pytest_pveha.handles.wire.ssh import CommandResult, Ssh
-from pytest_pveha.passes import AT_ONCE, in_parallel, one_pass
 
 AUDITS = ("Sys.Audit", "VM.Audit", "Datastore.Audit")
 """Privileges of the role PVEAuditor. Without one of them, the API leaves things out of its lists and doesn't say so."""

@@ -6,18 +6,18 @@ import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from pytest_pveha.base.errors import SiteBusy
 from pytest_pveha.cli.output import complain, prose, reading, say
-from pytest_pveha.errors import SiteBusy
 lazy from pytest_pveha.acceptance.after_a_job import take_mark_of_job
-lazy from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, FACTS, AcceptanceDocument
 lazy from pytest_pveha.acceptance.folder import PAGE, write_record
 lazy from pytest_pveha.acceptance.new_outages import search_journals
+lazy from pytest_pveha.acceptance.record_text import BEFORE_YOU_SIGN, FACTS, AcceptanceDocument
 lazy from pytest_pveha.acceptance.requirements import by_name
-lazy from pytest_pveha.extensions import load_usable
+lazy from pytest_pveha.base.extensions import load_usable
 lazy from pytest_pveha.inventory import load
 lazy from pytest_pveha.results.report import terminal
 lazy from pytest_pveha.results.report.terminal import Styled, ending
-lazy from pytest_pveha.run.present import look_between_runs, unseen
+lazy from pytest_pveha.run.read_present_site import look_between_runs, unseen
 lazy from pytest_pveha.terms.verdicts import exit_code
 
 _MOST_ROWS = 10

@@ -3,9 +3,9 @@
 import argparse
 from pathlib import Path
 
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli.output import say
-from pytest_pveha.errors import UsageError
-from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.pasteable_paths import shell_word
 lazy from pytest_pveha.faults.safety.runs_on_nodes import remembered
 lazy from pytest_pveha.inventory import load
 lazy from pytest_pveha.logbook.operator_questions import MEANINGS, OperatorInbox, login

@@ -3,8 +3,8 @@
 import argparse
 from pathlib import Path
 
+from pytest_pveha.base.errors import EvidenceError, UsageError
 from pytest_pveha.cli.output import row, say
-from pytest_pveha.errors import EvidenceError, UsageError
 lazy from pytest_pveha.results.report.plan import PlanPage
 lazy from pytest_pveha.run.approval import approve
 lazy from pytest_pveha.run.plan import digest, parse

@@ -9,12 +9,12 @@ import sys
 from contextlib import AbstractContextManager, closing, redirect_stdout
 from pathlib import Path
 
+from pytest_pveha.base.clock import Clock, LiveClock
+from pytest_pveha.base.errors import PvehaError, UsageError, printable
 from pytest_pveha.cli.output import complain, say, write_file
 from pytest_pveha.cli.questions import confirm
 from pytest_pveha.cli.site_options import TOKEN, api_endpoint, ssh_jump
-from pytest_pveha.clock import Clock, LiveClock
-from pytest_pveha.errors import PvehaError, UsageError, printable
-lazy from pytest_pveha import extensions
+lazy from pytest_pveha.base import extensions
 lazy from pytest_pveha.cli.assess import page, text
 lazy from pytest_pveha.cli.assess.assessment import Assessment, assess_cluster, assess_inventory
 lazy from pytest_pveha.cli.assess.ways_in import WayIn, as_root, by_token

@@ -9,18 +9,18 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
 from pathlib import Path
 
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.cli.output import COLUMN, instructions, prose, say
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.results.report.repairs import repair_lines
 from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.packages import install_lines
-from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.pasteable_paths import shell_word
 from pytest_pveha.terms.repairs import Repair, is_listed
-lazy from pytest_pveha import extensions
 lazy from pytest_pveha.acceptance.repairs import repairs
 lazy from pytest_pveha.acceptance.status import status_with
-lazy from pytest_pveha.cli.asking import ask_site
+lazy from pytest_pveha.base import extensions
+lazy from pytest_pveha.cli.endpoint_answers import ask_site
 lazy from pytest_pveha.cli.named_tests import unknown_tests
 lazy from pytest_pveha.inventory import InventoryFile, consent_refusal, load, node_digest
 lazy from pytest_pveha.inventory.power import controls

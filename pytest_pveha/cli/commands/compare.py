@@ -3,15 +3,15 @@
 import argparse
 from pathlib import Path
 
+from pytest_pveha.base.errors import EvidenceError, UsageError
 from pytest_pveha.cli.commands.judge import folder_of
 from pytest_pveha.cli.output import reading, row, say
-from pytest_pveha.errors import EvidenceError, UsageError
-lazy from pytest_pveha import extensions
+lazy from pytest_pveha.base import extensions
 lazy from pytest_pveha.results.comparison import baseline
 lazy from pytest_pveha.results.comparison.comparison import between
 lazy from pytest_pveha.results.history import HistoryEntry, read_runs
 lazy from pytest_pveha.results.history.folder import read_folder
-lazy from pytest_pveha.results.report.compared import row_in_words, since, word
+lazy from pytest_pveha.results.report.comparison_text import row_in_words, since, word
 lazy from pytest_pveha.results.report.stored_run import StoredComparison
 
 NOT_WORSE = 0

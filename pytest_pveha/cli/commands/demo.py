@@ -11,9 +11,9 @@ from importlib import import_module
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli.commands import acceptance, plan
 from pytest_pveha.cli.output import prose, row, say
-from pytest_pveha.errors import UsageError
 from pytest_pveha.terms.head_start import HEAD_START
 lazy from pytest_pveha.cli import demo_inventory, grant_consent
 lazy from pytest_pveha.cli.pytest_command import pytest_command
@@ -22,7 +22,7 @@ lazy from pytest_pveha.logbook.evidence.manifest import RECORDS
 lazy from pytest_pveha.logbook.evidence.sshsig import throwaway_key
 lazy from pytest_pveha.run.planning.consent_block import approved
 lazy from pytest_pveha.run.planning.handover import Handover
-lazy from pytest_pveha.run.selection.rest import CONSENT_FILE, TYPED
+lazy from pytest_pveha.run.selection.remaining_tests import CONSENT_FILE, TYPED
 lazy from pytest_pveha.run.selection.suite_files import SUITES
 
 REPORTS = Path("reports")
@@ -32,7 +32,11 @@ _PLAN = f"pveha plan {INVENTORY} --preset acceptance --consent"
 _RUN = f"pytest --inventory {INVENTORY} -m destructive"
 _CLUSTER = "sim-demo.yml"
 _LARGER_CLUSTER = "sim-hyperconverged.yml"
-_FOR_THE_RECORD = ("pytest_pveha.acceptance.folder", "pytest_pveha.run.present", "pytest_pveha.run.result_files")
+_FOR_THE_RECORD = (
+    "pytest_pveha.acceptance.folder",
+    "pytest_pveha.run.read_present_site",
+    "pytest_pveha.run.result_files",
+)
 """Modules that take seconds to import, which another CPU does while the tests run."""
 
 

@@ -4,12 +4,12 @@ import argparse
 from datetime import datetime, timedelta
 from pathlib import Path
 
+from pytest_pveha.base.errors import UsageError
+from pytest_pveha.base.whole_files import rewrite
 from pytest_pveha.cli.output import complain, say
 from pytest_pveha.cli.sites import UNUSABLE, add_sites, load_sites
-from pytest_pveha.errors import UsageError
-from pytest_pveha.whole_files import rewrite
 lazy from pytest_pveha.acceptance.overview import standing
-lazy from pytest_pveha.clock import LiveClock
+lazy from pytest_pveha.base.clock import LiveClock
 lazy from pytest_pveha.inventory import parse_duration
 lazy from pytest_pveha.results.overview.calendar import calendar
 lazy from pytest_pveha.results.overview.site import SiteStatus

@@ -6,12 +6,12 @@ from datetime import timedelta
 from typing import Final
 lazy import json
 
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli.output import instructions
-from pytest_pveha.errors import UsageError
 from pytest_pveha.terms.pytest_ids import without_file
 from pytest_pveha.terms.words import capital, scenario, sentence
-lazy from pytest_pveha import extensions
-lazy from pytest_pveha.clock import LiveClock
+lazy from pytest_pveha.base import extensions
+lazy from pytest_pveha.base.clock import LiveClock
 lazy from pytest_pveha.run.planning import catalogue
 lazy from pytest_pveha.run.planning.codes import closest, every_code
 lazy from pytest_pveha.terms.finding import Code

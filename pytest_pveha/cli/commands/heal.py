@@ -5,8 +5,8 @@ import contextlib
 import signal
 from pathlib import Path
 
+from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.cli.output import complain, say
-from pytest_pveha.errors import EvidenceError
 lazy from pytest_pveha.acceptance.overview import list_site
 lazy from pytest_pveha.run.after_crash import CrashedRuns
 lazy from pytest_pveha.staging.healing.heal_all import heal_site

@@ -9,16 +9,16 @@ from datetime import UTC, datetime, time, timedelta
 from math import inf
 from pathlib import Path
 
+from pytest_pveha.base.clock import SECOND, LiveClock
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli.commands.assess import Progress, as_root_at
 from pytest_pveha.cli.output import complain, say, write_file
-from pytest_pveha.clock import SECOND, LiveClock
-from pytest_pveha.errors import UsageError
-lazy from pytest_pveha import extensions
+lazy from pytest_pveha.base import extensions
 lazy from pytest_pveha.handles.cluster.cluster import Cluster
 lazy from pytest_pveha.handles.guests.guest import Nodes
 lazy from pytest_pveha.handles.node import Node
-lazy from pytest_pveha.incident import files, outages, page, stored, text
-lazy from pytest_pveha.incident.live import add_inventory, of_cluster
+lazy from pytest_pveha.incident import exported_journals, outages, page, stored_outages, text
+lazy from pytest_pveha.incident.live_journals import add_inventory, of_cluster
 lazy from pytest_pveha.incident.outages import Incident
 lazy from pytest_pveha.inventory import InventoryFile, load
 lazy from pytest_pveha.inventory.values import parse_duration
@@ -68,7 +68,7 @@ def run(options: argparse.Namespace) -> int:
     since = parse_since(options.since or _WEEK, now)
     if kind == "a file":
         paths = [Path("/dev/stdin" if source == "-" else source) for source in options.sources]
-        result = outages.examine(files.read_files(paths, now), since if options.since else -inf, now)
+        result = outages.examine(exported_journals.read_files(paths, now), since if options.since else -inf, now)
     elif kind == "an inventory":
         extensions.load()
         inventory = load(Path(options.sources[0]))
@@ -76,10 +76,10 @@ def run(options: argparse.Namespace) -> int:
         result = _of_inventory(inventory, evidence.root, options.since or _WEEK)
     else:
         result = _over_ssh(options, since)
-    sealed = stored.keep(result, evidence) if evidence else []
+    sealed = stored_outages.keep(result, evidence) if evidence else []
     if options.html:
         write_file(options.html, page.page(result).encode())
-    lines = json.dumps(stored.to_json(result), indent=1).split("\n") if options.json else text.terminal(result)
+    lines = json.dumps(stored_outages.to_json(result), indent=1).split("\n") if options.json else text.terminal(result)
     for line in lines:
         say(line)
     for line in sealed:

@@ -3,8 +3,8 @@
 import argparse
 from pathlib import Path
 
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli.site_options import BMC, TOKEN, ssh_jump
-from pytest_pveha.errors import UsageError
 lazy from pytest_pveha.cli.init_new import write_inventory
 lazy from pytest_pveha.cli.init_update import update
 

@@ -5,18 +5,18 @@ import sys
 from functools import partial
 from pathlib import Path
 
+from pytest_pveha.base.errors import EvidenceError, UsageError
+from pytest_pveha.base.sealed_folders import is_sealed
+from pytest_pveha.base.whole_files import write_whole
 from pytest_pveha.cli.output import complain, say
-from pytest_pveha.errors import EvidenceError, UsageError
-from pytest_pveha.terms.pasting import shell_word
-from pytest_pveha.terms.sealed import is_sealed
-from pytest_pveha.whole_files import write_whole
-lazy from pytest_pveha.extensions import load_usable
+from pytest_pveha.terms.pasteable_paths import shell_word
+lazy from pytest_pveha.base.extensions import load_usable
 lazy from pytest_pveha.judge.own_measures import lacking
 lazy from pytest_pveha.judge.stored_verdict import Verdict
 lazy from pytest_pveha.judge.verdict import dump, judge
 lazy from pytest_pveha.logbook.evidence.manifest import extended_by_heal, read_as_sealed
 lazy from pytest_pveha.logbook.journal import read
-lazy from pytest_pveha.logbook.rules import other_rules, rules_of
+lazy from pytest_pveha.logbook.rules_version import other_rules, rules_of
 lazy from pytest_pveha.results.report.files import environment_of, reports
 lazy from pytest_pveha.results.report.stored_run import StoredRun
 lazy from pytest_pveha.results.report.terminal import summary_lines

@@ -4,7 +4,7 @@ import argparse
 lazy from itertools import groupby
 
 from pytest_pveha.cli.output import say
-lazy from pytest_pveha import extensions
+lazy from pytest_pveha.base import extensions
 lazy from pytest_pveha.run.planning import catalogue
 lazy from pytest_pveha.run.planning.codes import every_code
 lazy from pytest_pveha.scenario.footprint import Risk

@@ -3,10 +3,10 @@
 import argparse
 from pathlib import Path
 
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli.sites import UNUSABLE, add_sites, load_sites
-from pytest_pveha.errors import UsageError
 lazy from pytest_pveha.acceptance.overview import standing
-lazy from pytest_pveha.clock import LiveClock
+lazy from pytest_pveha.base.clock import LiveClock
 lazy from pytest_pveha.terms.packages import extra_advice
 
 

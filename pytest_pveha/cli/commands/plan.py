@@ -9,16 +9,16 @@ from collections.abc import Sequence
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli.output import prose, say
 from pytest_pveha.cli.pytest_command import pytest_command, with_paths
-from pytest_pveha.errors import UsageError
 from pytest_pveha.terms.permissions import OPTIONS, guest_ids, pytest_option
 from pytest_pveha.terms.production import MODES
 from pytest_pveha.terms.purposes import PRESETS, SCOPES
 lazy from pytest_pveha.cli.ask_offers import Answers
 lazy from pytest_pveha.cli.grant_consent import offer
 lazy from pytest_pveha.run.planning.handover import Handover
-lazy from pytest_pveha.run.selection.rest import CONSENT_FILE, TYPED
+lazy from pytest_pveha.run.selection.remaining_tests import CONSENT_FILE, TYPED
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

@@ -12,11 +12,11 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli.commands.soak import exit_code
 from pytest_pveha.cli.output import row, say
 from pytest_pveha.cli.pytest_command import pytest_on, run_folders
 from pytest_pveha.cli.sites import UNUSABLE, add_sites, load_sites
-from pytest_pveha.errors import UsageError
 lazy from pytest_pveha.inventory import InventoryFile
 lazy from pytest_pveha.results.report.stored_run import StoredRun
 lazy from pytest_pveha.results.report.summary import summarise

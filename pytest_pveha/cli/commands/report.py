@@ -6,14 +6,14 @@ from typing import Any, Final
 lazy import json
 
 from pytest_pveha import __version__
+from pytest_pveha.base.errors import EvidenceError, UsageError
+from pytest_pveha.base.sealed_folders import sealed_around
+from pytest_pveha.base.whole_files import write_whole
 from pytest_pveha.cli.commands.judge import folder_of
 from pytest_pveha.cli.output import complain, say
-from pytest_pveha.errors import EvidenceError, UsageError
-from pytest_pveha.terms.sealed import sealed_around
-from pytest_pveha.whole_files import write_whole
 lazy from pytest_pveha.acceptance.earlier_records import record_folders, scenarios_in
-lazy from pytest_pveha.clock import LiveClock
-lazy from pytest_pveha.extensions import load_usable
+lazy from pytest_pveha.base.clock import LiveClock
+lazy from pytest_pveha.base.extensions import load_usable
 lazy from pytest_pveha.judge.own_measures import lacking
 lazy from pytest_pveha.judge.stored_verdict import Verdict
 lazy from pytest_pveha.judge.verdict import dump, judge
@@ -26,7 +26,7 @@ lazy from pytest_pveha.logbook.evidence.manifest import (
     read_as_sealed,
 )
 lazy from pytest_pveha.logbook.journal import being_written
-lazy from pytest_pveha.logbook.rules import other_rules, rules_of
+lazy from pytest_pveha.logbook.rules_version import other_rules, rules_of
 lazy from pytest_pveha.results.report.files import environment_of, reports
 lazy from pytest_pveha.results.report.pdf import pdf, require
 lazy from pytest_pveha.terms import words

@@ -9,7 +9,7 @@ from pathlib import Path
 from pytest_pveha.terms.purposes import SCOPES
 lazy from pytest_pveha.cli.pytest_command import pytest_command, with_paths
 lazy from pytest_pveha.inventory import load
-lazy from pytest_pveha.run.selection.rest import TYPED
+lazy from pytest_pveha.run.selection.remaining_tests import TYPED
 
 _SHORT = {
     "--preset": ("PRESET", "quick: the six classic tests, once each; acceptance: all for a complete record"),

@@ -3,13 +3,13 @@
 import argparse
 from pathlib import Path
 
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli.output import say, write_file
-from pytest_pveha.errors import UsageError
-lazy from pytest_pveha import extensions
-lazy from pytest_pveha.acceptance.answer import owners_answer, signed_times
+lazy from pytest_pveha.acceptance.owners_answer import owners_answer, signed_times
 lazy from pytest_pveha.acceptance.status import read_status
+lazy from pytest_pveha.base import extensions
+lazy from pytest_pveha.base.clock import LiveClock
 lazy from pytest_pveha.cli.runbook.draft import Signed, draft, is_untouched
-lazy from pytest_pveha.clock import LiveClock
 lazy from pytest_pveha.inventory import load
 lazy from pytest_pveha.readiness.organisation import GAP
 lazy from pytest_pveha.results.history import history

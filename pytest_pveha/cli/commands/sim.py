@@ -11,17 +11,17 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-from pytest_pveha import linux
+from pytest_pveha.base import linux
+from pytest_pveha.base.errors import SiteError, UsageError
 from pytest_pveha.cli.output import complain, say
-from pytest_pveha.errors import SiteError, UsageError
-from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.pasteable_paths import shell_word
 lazy from pytest_pveha.handles.drivers.ipmi import Ipmi
 lazy from pytest_pveha.handles.sim_client.process import Embedded, attach, start
 lazy from pytest_pveha.inventory import InventoryFile, load
 lazy from pytest_pveha.logbook.lease import Lease
 lazy from pytest_pveha.sim.defects import DEFECTS as known
 lazy from pytest_pveha.sim.defects import Site
-lazy from pytest_pveha.sim.points import ANSWERS, EVENTS, Point
+lazy from pytest_pveha.sim.hook_points import ANSWERS, EVENTS, Point
 lazy from pytest_pveha.terms.signatures import signature
 
 DEFECTS = "defects"

@@ -4,17 +4,17 @@ import argparse
 import os
 from pathlib import Path
 
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli.output import say
-from pytest_pveha.errors import UsageError
 from pytest_pveha.terms.counts import counted
-from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.pasteable_paths import shell_word
 lazy from pytest_pveha.cli.commands import sim
 lazy from pytest_pveha.cli.describe.draft import Draft, by_id
 lazy from pytest_pveha.cli.describe.files import data_of, record_of, recorded, write_new
 lazy from pytest_pveha.cli.describe.rehearsal import rehearsal
 lazy from pytest_pveha.cli.describe.yaml_text import YamlText
 lazy from pytest_pveha.inventory import load, simulator_spec
-lazy from pytest_pveha.inventory.people import Consent
+lazy from pytest_pveha.inventory.responsibility import Consent
 lazy from pytest_pveha.terms.purposes import NIGHT, OF_UPDATES
 
 

@@ -11,12 +11,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from pytest_pveha.base.errors import UsageError
+from pytest_pveha.base.whole_files import rewrite
 from pytest_pveha.cli.output import complain, row, say
 from pytest_pveha.cli.pytest_command import pytest_command, run_folders, with_paths
-from pytest_pveha.errors import UsageError
 from pytest_pveha.terms.durations import elapsed, length
 from pytest_pveha.terms.purposes import NIGHT
-from pytest_pveha.whole_files import rewrite
 lazy from pytest_pveha.inventory import load, parse_duration
 lazy from pytest_pveha.inventory.consent import purpose_refusal
 

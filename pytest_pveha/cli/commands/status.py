@@ -3,11 +3,11 @@
 import argparse
 from datetime import datetime
 
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli.output import say
 from pytest_pveha.cli.sites import UNUSABLE, add_sites, load_sites
-from pytest_pveha.errors import UsageError
 lazy from pytest_pveha.acceptance.overview import known_standings, standing
-lazy from pytest_pveha.clock import LiveClock
+lazy from pytest_pveha.base.clock import LiveClock
 lazy from pytest_pveha.results.overview.index import changes, when_due, write_index
 lazy from pytest_pveha.results.overview.site import SiteStatus
 lazy from pytest_pveha.results.report.badges import of_run

@@ -4,10 +4,10 @@ import argparse
 import shlex
 from pathlib import Path
 
+from pytest_pveha.base.errors import BadSignature, UsageError
+from pytest_pveha.base.whole_files import read_whole, rewrite
 from pytest_pveha.cli.commands.judge import folder_of
 from pytest_pveha.cli.output import complain, say
-from pytest_pveha.errors import BadSignature, UsageError
-from pytest_pveha.whole_files import read_whole, rewrite
 lazy from pytest_pveha.logbook.evidence import timestamp
 lazy from pytest_pveha.logbook.evidence.manifest import AUTHORITY, TIMESTAMP, document_in
 lazy from pytest_pveha.logbook.evidence.timestamp import MEDIA_TYPE, stored

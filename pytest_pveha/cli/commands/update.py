@@ -8,8 +8,8 @@ import shlex
 import sys
 from pathlib import Path
 
+from pytest_pveha.base.errors import HealFailed, SiteBusy, UsageError
 from pytest_pveha.cli.output import say
-from pytest_pveha.errors import HealFailed, SiteBusy, UsageError
 from pytest_pveha.terms.purposes import ACCEPTANCE, UPDATE
 from pytest_pveha.terms.updates import COMMAND, FENCES, FIRST, NONE, PLACEHOLDER, WAIT
 lazy from pytest_pveha.acceptance.earlier_records import record_folders
@@ -17,7 +17,7 @@ lazy from pytest_pveha.cli.pytest_command import pytest_command
 lazy from pytest_pveha.inventory import InventoryFile, load
 lazy from pytest_pveha.logbook.lease import Lease
 lazy from pytest_pveha.logbook.open_runs import open_runs
-lazy from pytest_pveha.run.selection.rest import TYPED
+lazy from pytest_pveha.run.selection.remaining_tests import TYPED
 lazy from pytest_pveha.run.selection.suite_files import SUITES
 lazy from pytest_pveha.run.update.record import can_be_taken_over, last_update
 lazy from pytest_pveha.run.update.turns import TESTS

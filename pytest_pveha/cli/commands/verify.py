@@ -4,13 +4,13 @@ import argparse
 import re
 from pathlib import Path
 
+from pytest_pveha.base.errors import EvidenceError, UsageError
+from pytest_pveha.base.sealed_folders import JOURNAL, MANIFEST, RECORD
 from pytest_pveha.cli.commands.judge import judged, lacking_for
 from pytest_pveha.cli.output import complain, prose
-from pytest_pveha.errors import EvidenceError, UsageError
-from pytest_pveha.terms.sealed import JOURNAL, MANIFEST, RECORD
 lazy from pytest_pveha.acceptance.audit.recompute import recompute
 lazy from pytest_pveha.acceptance.audit.run_pages import check_pages
-lazy from pytest_pveha.extensions import load_usable
+lazy from pytest_pveha.base.extensions import load_usable
 lazy from pytest_pveha.judge.verdict import dump
 lazy from pytest_pveha.logbook.evidence.manifest import document_in
 lazy from pytest_pveha.logbook.evidence.verify import Recomputation, verify_run

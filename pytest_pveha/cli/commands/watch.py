@@ -4,12 +4,12 @@ import argparse
 import contextlib
 from pathlib import Path
 
+from pytest_pveha.base.errors import PvehaError, Unrecorded, UsageError
 from pytest_pveha.cli.output import complain, reading
-from pytest_pveha.errors import PvehaError, Unrecorded, UsageError
-from pytest_pveha.terms.pasting import shell_word
-lazy from pytest_pveha import extensions
+from pytest_pveha.terms.pasteable_paths import shell_word
 lazy from pytest_pveha.acceptance.overview import list_site
-lazy from pytest_pveha.clock import LiveClock
+lazy from pytest_pveha.base import extensions
+lazy from pytest_pveha.base.clock import LiveClock
 lazy from pytest_pveha.inventory import InventoryFile, load, parse_duration
 lazy from pytest_pveha.judge.stored_verdict import Verdict
 lazy from pytest_pveha.results.history import history
@@ -20,8 +20,8 @@ lazy from pytest_pveha.run.notify import notify_verdict
 lazy from pytest_pveha.run.planning.codes import check_levels
 lazy from pytest_pveha.run.result_files import ResultFiles
 lazy from pytest_pveha.run.run import Run
+lazy from pytest_pveha.run.update_watch import Watching
 lazy from pytest_pveha.run.user_command import UserCommand
-lazy from pytest_pveha.run.watching import Watching
 lazy from pytest_pveha.scenario.watched_update import TITLE
 lazy from pytest_pveha.terms.updates import UPDATE, WATCH
 lazy from pytest_pveha.terms.words import short

@@ -7,11 +7,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from pytest_pveha.base.clock import READ, Clock
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, SiteError, UsageError
+from pytest_pveha.base.passes import in_parallel, one_pass
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.forwards import Forwards, Place
 from pytest_pveha.cli.describe.node_addresses import CONTACT, AddressSearch
-from pytest_pveha.clock import READ, Clock
-from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, UsageError
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.json_reply import some_rows
 from pytest_pveha.handles.wire.first_contact import host_key, host_key_behind, verified_certificate
@@ -20,7 +21,6 @@ from pytest_pveha.handles.wire.ssh import SshTarget, is_known
 from pytest_pveha.handles.wire.tls import Trust
 from pytest_pveha.inventory.secrets import SecretRef
 from pytest_pveha.inventory.values import host_port, joined
-from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.terms.site_size import too_large
 
 SITE_TIMEOUT = 20.0

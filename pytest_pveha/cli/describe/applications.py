@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from pytest_pveha.base.clock import Clock
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.cli.describe.forwards import Place
-from pytest_pveha.clock import Clock
-from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guests.application import Client, Page
 from pytest_pveha.inventory.values import joined
 

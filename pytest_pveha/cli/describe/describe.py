@@ -7,26 +7,26 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import PvehaError, SiteError
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.cli.describe.access import SITE_TIMEOUT, Access, first_look, refuse_large
 from pytest_pveha.cli.describe.draft import Draft, as_inventory
 from pytest_pveha.cli.describe.guest_blocks import GOLD, guests
+from pytest_pveha.cli.describe.interview import Person
 from pytest_pveha.cli.describe.lasting_trust import prefer_authority
 from pytest_pveha.cli.describe.network_blocks import bmcs, networks, quorum_device
 from pytest_pveha.cli.describe.own_guests import propose
-from pytest_pveha.cli.describe.people import Person
 from pytest_pveha.cli.describe.proxlb import propose_for_tags
 from pytest_pveha.cli.describe.simulated_copy import simulated_copy
-from pytest_pveha.cli.describe.source import Source
+from pytest_pveha.cli.describe.site_access import Source
 from pytest_pveha.cli.describe.standby import propose_standby
 from pytest_pveha.cli.describe.storage_blocks import backup, ceph, replication, storages
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import PvehaError, SiteError
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import load
-from pytest_pveha.passes import one_pass
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.ha_timers import LOCK_TAKEN, MASTER_FENCED
 

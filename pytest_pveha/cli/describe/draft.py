@@ -6,7 +6,7 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import Any
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 
 Where = tuple[str, ...]
 """The keys that lead to a value. Guests are found by their id: ``("guests", "vm:101", "tier")``."""

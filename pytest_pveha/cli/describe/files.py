@@ -10,14 +10,14 @@ from typing import Any
 
 from ruamel.yaml import YAML
 
+from pytest_pveha.base.errors import UsageError
+from pytest_pveha.base.whole_files import write_whole
 from pytest_pveha.cli.describe.changes import InventoryChange
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.yaml_text import YamlText, plain_text
-from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory import load
 from pytest_pveha.inventory.document import read
-from pytest_pveha.terms.pasting import shell_word
-from pytest_pveha.whole_files import write_whole
+from pytest_pveha.terms.pasteable_paths import shell_word
 
 _HEAD = (
     "What `pveha init` found on the cluster. `pveha init --update` compares the cluster with it, and",

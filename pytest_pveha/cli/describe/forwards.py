@@ -4,9 +4,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
+from pytest_pveha.base.whole_files import read_whole
 from pytest_pveha.inventory.values import host_port
-from pytest_pveha.whole_files import read_whole
 
 Place = tuple[str, int]
 """A host and a port."""

@@ -8,20 +8,20 @@ from ipaddress import ip_address
 from itertools import chain, product
 from typing import Any
 
+from pytest_pveha.base.clock import SECOND, Clock
+from pytest_pveha.base.errors import PvehaError, SiteError
+from pytest_pveha.base.passes import in_parallel
 from pytest_pveha.cli.describe.applications import Proposal, proposal
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.forwards import Place
-from pytest_pveha.cli.describe.source import Source
+from pytest_pveha.cli.describe.site_access import Source
 from pytest_pveha.cli.describe.yaml_text import in_line
-from pytest_pveha.clock import SECOND, Clock
-from pytest_pveha.errors import PvehaError, SiteError
 from pytest_pveha.handles.cluster.cluster import Rules
 from pytest_pveha.handles.json_reply import JsonObject, some_rows
 from pytest_pveha.handles.network.port_probe import knock
-from pytest_pveha.handles.network.services import reported
+from pytest_pveha.handles.network.used_servers import reported
 from pytest_pveha.handles.wire.ping import pinged
 from pytest_pveha.handles.wire.pve_api import api_path
-from pytest_pveha.passes import in_parallel
 from pytest_pveha.terms.guest_id import GuestId
 
 PORTS = (443, 80, 8443, 8080, 5432, 3306, 1433, 6379, 389, 636, 445, 25, 993, 53, 3389, 8000, 3000, 9000)

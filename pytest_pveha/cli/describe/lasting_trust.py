@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from pathlib import Path
 
+from pytest_pveha.base.clock import Clock
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.cli.describe.access import SITE_TIMEOUT, Access
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.files import write_new
 from pytest_pveha.cli.describe.forwards import Place
 from pytest_pveha.cli.describe.node_addresses import API_PORT, CONTACT
-from pytest_pveha.clock import Clock
-from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.json_reply import some_rows
 from pytest_pveha.handles.wire.first_contact import verified_certificate
 from pytest_pveha.handles.wire.pve_api import PveApi, api_path

@@ -8,9 +8,9 @@ from contextlib import suppress
 from ipaddress import ip_address, ip_interface
 from typing import Any, NamedTuple
 
+from pytest_pveha.base.errors import ProtocolError, SiteError
 from pytest_pveha.cli.describe.draft import Draft, Machine
-from pytest_pveha.cli.describe.source import Source
-from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.cli.describe.site_access import Source
 from pytest_pveha.handles.bmc import LAN_CHANNELS
 from pytest_pveha.handles.cluster.cluster import FFSPLIT
 from pytest_pveha.handles.fence_path import NO_SUCH_TOOL

@@ -8,9 +8,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_interface
 
+from pytest_pveha.base.clock import READ, Clock
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.cli.describe.forwards import Forwards, Place
-from pytest_pveha.clock import READ, Clock
-from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.bmc import sockets
 from pytest_pveha.handles.json_reply import some_rows
 from pytest_pveha.handles.wire.first_contact import certificate

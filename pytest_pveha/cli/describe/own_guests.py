@@ -2,12 +2,12 @@
 
 from contextlib import suppress
 
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.guest_blocks import SILVER
-from pytest_pveha.cli.describe.source import Source
+from pytest_pveha.cli.describe.site_access import Source
 from pytest_pveha.cli.describe.storage_blocks import free_range, restores_onto, served
-from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.network.ring_cards import RingWiring, wiring
+from pytest_pveha.handles.network.underlying_nics import RingWiring, wiring
 from pytest_pveha.handles.storage.storages import PBS, Defined
 
 _FIRST = 9100

@@ -9,10 +9,10 @@ from typing import Any
 from pydantic import ValidationError
 
 from pytest_pveha.cli.describe.draft import Draft, Machine
-from pytest_pveha.cli.describe.people import Person
+from pytest_pveha.cli.describe.interview import Person
 from pytest_pveha.cli.describe.yaml_text import in_line
-from pytest_pveha.inventory.facts import with_tuples
 from pytest_pveha.inventory.hardware import Node
+from pytest_pveha.inventory.sealed_facts import with_tuples
 
 AGENTS: Mapping[str, tuple[str, ...]] = {
     "kvm": ("fence_pve", "fence_virsh"),

@@ -6,13 +6,13 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.cli.describe.draft import Draft
-from pytest_pveha.cli.describe.source import Source
-from pytest_pveha.errors import SiteError
+from pytest_pveha.cli.describe.site_access import Source
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.cluster.ha_config import avoids
 from pytest_pveha.handles.guests.guest_devices import has_agent
-from pytest_pveha.handles.network import bonds, ring_cards
+from pytest_pveha.handles.network import bonds, underlying_nics
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes import watchdog
 from pytest_pveha.handles.storage.storages import Defined
@@ -104,7 +104,7 @@ def _bonds_of(node: Node, source: Source, bridge: str | None) -> dict[str, Any]:
     """Return the node's bonds, each with the corosync links and the guests' network that it carries."""
     rings = source.cluster.ring_addresses(source.deadline()).get(node.name, ())
     networks = {**{f"corosync{link}": address for link, address in enumerate(rings)}, "guest": bridge or ""}
-    below = ring_cards.cards_below(node, source.deadline())  # address or bridge → the NICs that it runs over
+    below = underlying_nics.cards_below(node, source.deadline())  # address or bridge → the NICs that it runs over
     found = {}
     for bond in bonds.bonds(node, source.deadline()):
         members = [member.name for member in bond.members]

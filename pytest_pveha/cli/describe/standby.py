@@ -4,13 +4,13 @@ from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass
 
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.guest_blocks import GOLD
-from pytest_pveha.cli.describe.people import Person
-from pytest_pveha.cli.describe.source import Source
+from pytest_pveha.cli.describe.interview import Person
+from pytest_pveha.cli.describe.site_access import Source
 from pytest_pveha.cli.describe.storage_blocks import COPIES, free_range
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.backup.backups import Backup
 from pytest_pveha.handles.backup.restored_guests import RestoredGuests
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, PBS, Defined, Storages

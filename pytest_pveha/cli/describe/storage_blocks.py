@@ -5,10 +5,10 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from itertools import chain
 
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import ProtocolError, SiteError
 from pytest_pveha.cli.describe.draft import Draft
-from pytest_pveha.cli.describe.source import Source
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.cli.describe.site_access import Source
 from pytest_pveha.handles.backup.backups import Backup
 from pytest_pveha.handles.backup.job_schedules import allowed_ages
 from pytest_pveha.handles.ceph import Ceph, shell
@@ -16,9 +16,9 @@ from pytest_pveha.handles.ceph.api import has_none
 from pytest_pveha.handles.cluster import next_id
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.guests.guest_devices import boot_disk
-from pytest_pveha.handles.storage.on_nodes import storages_on_nodes
 from pytest_pveha.handles.storage.replication import Replication
 from pytest_pveha.handles.storage.storages import PBS, SERVED, Defined, Storages
+from pytest_pveha.handles.storage.storages_on_nodes import storages_on_nodes
 from pytest_pveha.inventory.storage import MAX_AGE
 from pytest_pveha.terms.guest_id import GuestId
 

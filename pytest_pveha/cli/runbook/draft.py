@@ -11,15 +11,15 @@ from shlex import quote
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
+from pytest_pveha.base.errors import SiteError, UsageError, printable
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.cli.runbook import standby, ways_out
 from pytest_pveha.cli.runbook.by_hand import moves
-from pytest_pveha.errors import SiteError, UsageError, printable
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.rooms import stretched_rooms
 from pytest_pveha.inventory.standby import SCENARIO
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
-from pytest_pveha.passes import one_pass
 from pytest_pveha.readiness.organisation import GAP, date_of
 from pytest_pveha.results.history import History, samples
 from pytest_pveha.run.forecast import timing

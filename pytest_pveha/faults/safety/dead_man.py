@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from pytest_pveha.clock import SECOND, Clock, Deadline
-from pytest_pveha.errors import HealFailed, ProtocolError, SiteError, Unreachable
+from pytest_pveha.base.clock import SECOND, Clock, Deadline
+from pytest_pveha.base.errors import HealFailed, ProtocolError, SiteError, Unreachable
 from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.handles.bmc import NOT_INSTALLED
 from pytest_pveha.handles.fence_path import NO_SUCH_TOOL

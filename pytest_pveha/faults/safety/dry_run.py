@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.interlock import UNANSWERED, SiteSurvey, objections
 from pytest_pveha.faults.safety.objections.survey import Terms

@@ -3,8 +3,8 @@
 from collections.abc import Hashable, Iterable
 from contextlib import suppress
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import (
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import (
     HealFailed,
     NotMet,
     PartlyUndone,

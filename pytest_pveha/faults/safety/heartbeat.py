@@ -5,8 +5,8 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
-from pytest_pveha.clock import READ, SECOND, Task
-from pytest_pveha.errors import EvidenceError, SiteError
+from pytest_pveha.base.clock import READ, SECOND, Task
+from pytest_pveha.base.errors import EvidenceError, SiteError
 from pytest_pveha.observe.observer import Observer
 
 LOST_AFTER = 300.0

@@ -8,9 +8,9 @@ and data would remain, and whether other work is under way. An unknown answer re
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from pytest_pveha.errors import PreflightRefused, RuledOut, SiteError
+from pytest_pveha.base.errors import PreflightRefused, RuledOut, SiteError
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.safety.objections import backups, data, guests, manager, ourselves, storages, votes
+from pytest_pveha.faults.safety.objections import backups, ceph_data, guests, manager, own_machine, storages, votes
 from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, objection
 from pytest_pveha.faults.safety.objections.words import target
 from pytest_pveha.terms.finding import Finding, carrying, in_words
@@ -20,9 +20,9 @@ from pytest_pveha.terms.lists import or_nobody
 
 class SiteSurvey(
     votes.VoteSurvey,
-    data.CephSurvey,
+    ceph_data.CephSurvey,
     manager.ManagerSurvey,
-    ourselves.OwnSurvey,
+    own_machine.OwnSurvey,
     backups.RestoreSurvey,
     storages.StorageSurvey,
 ):
@@ -33,14 +33,15 @@ Rule = Callable[[SiteSurvey, Reach], Objections]
 
 _COMBINED_RULES: tuple[Rule, ...] = (
     votes.enough, votes.membership_time, manager.maintenance, guests.takeover, guests.replicas,
-    data.clean, data.flags, data.stoppable, data.room, data.mons, data.routes, ourselves.sight, ourselves.way,
+    ceph_data.clean, ceph_data.flags, ceph_data.stoppable, ceph_data.room, ceph_data.mons,
+    ceph_data.routes, own_machine.sight, own_machine.way,
 )  # fmt: skip
 """Rules about the combined losses of the new fault and all active faults."""
 
 _SINGLE_FAULT_RULES: tuple[Rule, ...] = (
     votes.two_halves, votes.override, votes.config, votes.brief, manager.armed,
     guests.unfit, guests.never_touch, guests.bystanders, guests.unseen, guests.hung, guests.paused,
-    manager.busy, manager.given_up, manager.clocks, ourselves.controller, ourselves.privileges, manager.watchdog,
+    manager.busy, manager.given_up, manager.clocks, own_machine.controller, own_machine.privileges, manager.watchdog,
     backups.space, backups.copy_memory, backups.restorable, storages.in_sync, storages.can_be_asked,
     storages.served,
 )  # fmt: skip

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import HarmSeen, SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import HarmSeen, SiteError
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node

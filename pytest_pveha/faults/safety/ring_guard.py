@@ -4,13 +4,13 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 
-from pytest_pveha.clock import SECOND, heed_interrupt
-from pytest_pveha.errors import SiteError, StopAsked
+from pytest_pveha.base.clock import SECOND, heed_interrupt
+from pytest_pveha.base.errors import SiteError, StopAsked
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.faults.safety.sentinel import harm_seen
 from pytest_pveha.handles.cluster.ring_stats import TOKEN_WARNING, Stats, Timeouts, stats
 from pytest_pveha.logbook.kinds import RingLine
 from pytest_pveha.observe.observer import Observer, View
-from pytest_pveha.passes import one_pass
 from pytest_pveha.terms.finding import Finding, define
 
 EVERY = round(1.5 * SECOND)

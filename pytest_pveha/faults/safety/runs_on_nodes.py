@@ -5,8 +5,8 @@ import re
 from dataclasses import dataclass, field
 from typing import Any
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.faults.safety.dead_man import ABOUT, ACT, ASKED, CHANGES, STOP, STORE
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site

@@ -4,19 +4,19 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import product
 
-from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import HarmSeen, SiteError, StopAsked
+from pytest_pveha.base.clock import READ, SECOND
+from pytest_pveha.base.errors import HarmSeen, SiteError, StopAsked
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.handles.cluster.cluster import GuestRow, Membership
 from pytest_pveha.handles.guests.power_offs import powered_off
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import View
 from pytest_pveha.observe.second_try import Tolerate, with_second_try
-from pytest_pveha.observe.state.traces import read_tasks
-from pytest_pveha.terms.changes import OTHERS, Change, ChangeClues, done_by, who_did
+from pytest_pveha.observe.state.activity_traces import read_tasks
 from pytest_pveha.terms.finding import Finding, carrying, define, in_words
 from pytest_pveha.terms.lists import or_nobody
 from pytest_pveha.terms.tasks import ChangeKind
+from pytest_pveha.terms.who_changed import OTHERS, Change, ChangeClues, done_by, who_did
 
 GUESTS_EVERY = 10 * SECOND
 """Nodes report their guests every ten seconds (pvestatd), so asking more often shows nothing new."""

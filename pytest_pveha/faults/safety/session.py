@@ -5,8 +5,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
-from pytest_pveha.clock import SECOND, Deadline, heed_interrupt
-from pytest_pveha.errors import (
+from pytest_pveha.base.clock import SECOND, Deadline, heed_interrupt
+from pytest_pveha.base.errors import (
     CantTell,
     DeadManFired,
     EvidenceError,

@@ -11,20 +11,20 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, SiteError
+from pytest_pveha.base.passes import is_planning, once_per_plan
 from pytest_pveha.handles.backup.isolation import addresses
 from pytest_pveha.handles.cluster import access
 from pytest_pveha.handles.json_reply import JsonObject, an_object, kind, some_rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.wire.pve_api import PveApi, api_path
 from pytest_pveha.inventory.storage import Backup as Block
-from pytest_pveha.passes import is_planning, once_per_plan
 from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.guest_os import identity_of
 from pytest_pveha.terms.identity import identity
 from pytest_pveha.terms.replaced_guests import is_replaced
-from pytest_pveha.terms.system import identity_of
 
 KEYS = "/etc/pve/priv/storage"
 """PVE stores the keys of encrypted backups here, as ``STORAGE.enc``."""

@@ -18,8 +18,8 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.json_reply import JsonObject, some_rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, ignoring_errors, one_of, piped, quote

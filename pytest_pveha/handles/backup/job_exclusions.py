@@ -7,7 +7,7 @@ job, so a node does it.
 
 from collections.abc import Sequence
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.base.clock import Deadline
 from pytest_pveha.handles.cluster.cluster import BackupJob
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, all_of, piped, quote

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable
 from functools import cache, partial
 from typing import Final
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.base.clock import Deadline
 from pytest_pveha.handles.cluster import schedules
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.cluster.resources import GuestRow

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 from ipaddress import IPv4Address, ip_address
 from typing import Final
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles import programs
 from pytest_pveha.handles.backup.closed_network import ClosedBridges, links
 from pytest_pveha.handles.json_reply import JsonObject

@@ -7,8 +7,8 @@ viewer of Proxmox Backup 4 has the same fields, and ``backend-type`` in a datast
 import re
 from dataclasses import dataclass
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.json_reply import JsonObject, an_object, some_rows
 from pytest_pveha.handles.wire.pve_api import PveApi, api_path
 from pytest_pveha.terms.guest_id import GuestId

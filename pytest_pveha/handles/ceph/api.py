@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError, UnknownCertificate, Unreachable
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError, UnknownCertificate, Unreachable
 from pytest_pveha.handles.ceph.status import CephStatus, status_of
 from pytest_pveha.handles.json_reply import JsonObject, an_object, once, some_rows
 from pytest_pveha.handles.wire.pve_api import TRY_SECONDS, PveApi, api_path

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from math import prod
 
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.json_reply import JsonObject
 
 NONE = 0x7FFFFFFF

@@ -12,8 +12,8 @@ import re
 from dataclasses import dataclass
 from typing import Any, Final
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError, UsageError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError, UsageError
 from pytest_pveha.handles import programs
 from pytest_pveha.handles.json_reply import an_object
 from pytest_pveha.handles.node import Node

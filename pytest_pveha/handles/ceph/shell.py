@@ -6,8 +6,8 @@ process of ours hangs there.
 
 from typing import Any, Final
 
-from pytest_pveha.clock import Deadline, seconds_left
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline, seconds_left
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.ceph.maps import (
     CrushPlace,
     CrushRule,

@@ -6,10 +6,10 @@ above, so a path says nothing certain about those below it.
 
 from collections.abc import Collection, Iterable
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.passes import AT_ONCE, in_parallel, once_per_pass
 from pytest_pveha.handles.json_reply import JsonObject, an_object, some_rows
 from pytest_pveha.handles.wire.pve_api import PveApi
-from pytest_pveha.passes import AT_ONCE, in_parallel, once_per_pass
 from pytest_pveha.terms.guest_id import GuestId
 
 type Right = tuple[str, str]

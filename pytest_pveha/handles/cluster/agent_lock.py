@@ -6,7 +6,7 @@ get_pve_lock). An expired one stays until somebody wants it.
 
 from dataclasses import dataclass
 
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell_reading import printed, whatever_printed
 

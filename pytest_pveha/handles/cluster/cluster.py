@@ -7,9 +7,10 @@ from http import HTTPStatus
 from math import ceil
 from typing import Any, ClassVar, cast
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import AuthRefused, ProtocolError
-from pytest_pveha.handles.cluster import access, preconditions, schedules
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import AuthRefused, ProtocolError
+from pytest_pveha.base.passes import in_parallel, once_per_pass
+from pytest_pveha.handles.cluster import access, migration_preconditions, schedules
 from pytest_pveha.handles.cluster.ha_config import Rules, avoids, rule_errors, rule_settings, settings_by_name
 from pytest_pveha.handles.cluster.ha_status import (
     FRESH,
@@ -32,7 +33,7 @@ from pytest_pveha.handles.cluster.membership import (
     corosync_name,
     parse_membership,
 )
-from pytest_pveha.handles.cluster.preconditions import Preconditions
+from pytest_pveha.handles.cluster.migration_preconditions import Preconditions
 from pytest_pveha.handles.cluster.resources import (
     GuestRow,
     GuestState,
@@ -47,12 +48,11 @@ from pytest_pveha.handles.guests import vm_counts
 from pytest_pveha.handles.guests.guest_devices import Hardware, hardware
 from pytest_pveha.handles.guests.vm_counts import Counts
 from pytest_pveha.handles.json_reply import JsonObject, an_object, of_type, once, some_rows
-from pytest_pveha.handles.network import services
+from pytest_pveha.handles.network import used_servers
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.node_set import Nodes
 from pytest_pveha.handles.wire.proxmoxer_reader import ProxmoxResource, reader
 from pytest_pveha.handles.wire.pve_api import WHOLE_LOG, PveApi, Reply, api_path
-from pytest_pveha.passes import in_parallel, once_per_pass
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.versions import version_numbers
 
@@ -240,7 +240,7 @@ class Cluster:
         """Return the host's only address, or else ``host``. The address is cached, because nodes may be down later."""
         if host in self._resolved:
             return self._resolved[host]
-        address = services.one_address(self._node_handles, host, deadline)
+        address = used_servers.one_address(self._node_handles, host, deadline)
         if address != host:
             self._resolved[host] = address
         return address
@@ -582,16 +582,16 @@ class Cluster:
     def guest_addresses(self, sid: str, node: str, deadline: Deadline | None = None) -> frozenset[str]:
         """Return the MAC and IP addresses in the configuration of a guest of that node."""
         config = self._object(guest_path(sid, node, "config"), deadline)
-        return services.configured(config.texts(without=("lxc", "pending")))
+        return used_servers.configured(config.texts(without=("lxc", "pending")))
 
     def reported_addresses(self, sid: str, node: str, deadline: Deadline | None = None) -> frozenset[str]:
         """Return the IP addresses that a running guest has. Asks a VM's agent; SiteError if that doesn't answer."""
-        return services.reported(self._api.get(_cards_path(sid, node), deadline=deadline).value)
+        return used_servers.reported(self._api.get(_cards_path(sid, node), deadline=deadline).value)
 
-    def cards(self, sid: str, node: str, deadline: Deadline | None = None) -> services.Cards:
+    def cards(self, sid: str, node: str, deadline: Deadline | None = None) -> used_servers.Cards:
         """Return the network cards of a running guest. Asks a VM's agent; SiteError if that doesn't answer."""
         path = _cards_path(sid, node)
-        return services.cards(self._api.get(path, deadline=deadline).value, f"GET {path}")
+        return used_servers.cards(self._api.get(path, deadline=deadline).value, f"GET {path}")
 
     def failed_requests(self, sid: str, node: str, deadline: Deadline | None = None) -> int:
         """Return how many requests to a VM's disks have failed since its QEMU started, by QEMU's own count.
@@ -638,7 +638,7 @@ class Cluster:
         Proxmox refuses it without VM.Migrate, while the guest is locked, and for containers before pve-container 6.0.8.
         """
         try:
-            return preconditions.parse(self._object(guest_path(sid, node, "migrate"), deadline))
+            return migration_preconditions.parse(self._object(guest_path(sid, node, "migrate"), deadline))
         except AuthRefused:
             return Preconditions()
         except ProtocolError as error:

@@ -8,8 +8,8 @@ import contextlib
 import json
 from dataclasses import asdict, dataclass
 
-from pytest_pveha.clock import SECOND, Clock
-from pytest_pveha.errors import ProtocolError, SiteBusy, SiteError
+from pytest_pveha.base.clock import SECOND, Clock
+from pytest_pveha.base.errors import ProtocolError, SiteBusy, SiteError
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.json_reply import an_object
 from pytest_pveha.handles.node import Node

@@ -11,8 +11,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError, SiteError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes.boot import NETWORK
 from pytest_pveha.handles.nodes.leftovers import TAG

@@ -7,9 +7,9 @@ Sources: corosync-quorumtool(8), corosync-qdevice-tool(8); wording recorded on P
 import re
 from dataclasses import dataclass
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.network.services import one_address
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError
+from pytest_pveha.handles.network.used_servers import one_address
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import all_of, ending_by, quote
 from pytest_pveha.handles.shell_reading import Reading

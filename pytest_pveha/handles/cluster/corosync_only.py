@@ -8,8 +8,9 @@ import re
 from collections.abc import Callable
 from typing import Any, ClassVar, Final
 
-from pytest_pveha.clock import READ, Clock, Deadline
-from pytest_pveha.errors import NoProxmox, ProtocolError, SiteError, Unreachable
+from pytest_pveha.base.clock import READ, Clock, Deadline
+from pytest_pveha.base.errors import NoProxmox, ProtocolError, SiteError, Unreachable
+from pytest_pveha.base.passes import as_of
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.cluster.cluster import NOBODY, Cluster, Exchange, GuestRow, Manager, Membership, Totem
 from pytest_pveha.handles.guests.guest import Nodes
@@ -17,7 +18,6 @@ from pytest_pveha.handles.json_reply import JsonObject, once
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ending_by, quote
 from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Reply
-from pytest_pveha.passes import as_of
 
 TRY: Final = 4.0
 """Seconds that one node may take to answer while there are others to ask."""

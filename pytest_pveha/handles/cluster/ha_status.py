@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
-from pytest_pveha.clock import SECOND, Instant
+from pytest_pveha.base.clock import SECOND, Instant
 from pytest_pveha.handles.cluster.membership import Exchange, exchange_of
 from pytest_pveha.handles.json_reply import JsonObject, an_object, of_type
 from pytest_pveha.handles.wire.pve_api import Reply

@@ -4,8 +4,8 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from pytest_pveha.clock import Instant
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Instant
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.json_reply import JsonObject, of_type, once, some_rows
 from pytest_pveha.handles.wire.pve_api import Reply
 

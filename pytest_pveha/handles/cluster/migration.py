@@ -6,11 +6,11 @@ Source: pve-cluster, SSHInfo.pm and pvecm.pm (mtunnel); the option ``migration``
 import re
 from collections.abc import Collection, Mapping
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.network import nic_load
-from pytest_pveha.handles.network.ring_cards import wiring
+from pytest_pveha.handles.network.underlying_nics import wiring
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, ending_by, piped, quote
 from pytest_pveha.handles.wire.ssh import CommandResult

@@ -9,7 +9,7 @@ import re
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.base.clock import Deadline
 from pytest_pveha.handles.node import Node
 
 _MOVE: Final = re.compile(r"got crm command: (?:migrate|relocate) (\S+) (\S+)")

@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.network.link_latency import link_keys
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ending_by

@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.json_reply import JsonObject, kind
 
 _ENDED_WELL = re.compile(r"|OK|RUNNING|WARNINGS: \d+")

@@ -5,15 +5,15 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import ClassVar, Literal
 
-from pytest_pveha.clock import Clock
-from pytest_pveha.errors import ProtocolError, PvehaError, Unreachable
+from pytest_pveha.base.clock import Clock
+from pytest_pveha.base.errors import ProtocolError, PvehaError, Unreachable
+from pytest_pveha.base.site_commands import run_command
 from pytest_pveha.handles.driver import PduDriver, Place
 from pytest_pveha.handles.pdu import FromNodes
 from pytest_pveha.handles.wire import redaction, transcript
 from pytest_pveha.inventory.base import Block
 from pytest_pveha.inventory.secrets import SecretRef
 from pytest_pveha.inventory.values import Argv, PositiveDuration
-from pytest_pveha.site_commands import run_command
 
 
 class PduFromNodes(Block):

@@ -15,15 +15,15 @@ from xml.etree import ElementTree
 
 from pydantic import BeforeValidator, Field, WithJsonSchema, model_validator
 
-from pytest_pveha.clock import Clock, Deadline
-from pytest_pveha.errors import ProtocolError, SiteError, Unreachable
+from pytest_pveha.base.clock import Clock, Deadline
+from pytest_pveha.base.errors import ProtocolError, SiteError, Unreachable
+from pytest_pveha.base.site_commands import CommandEnd, run_command
 from pytest_pveha.handles.bmc import NOT_INSTALLED, Bmc, NodeCommands, PowerCommand, PowerOnly, PowerReading
 from pytest_pveha.handles.driver import BmcDriver, Place
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.wire import redaction, transcript
 from pytest_pveha.inventory.secrets import SecretRef
 from pytest_pveha.inventory.values import PositiveDuration
-from pytest_pveha.site_commands import CommandEnd, run_command
 from pytest_pveha.terms.packages import FENCE_PACKAGE
 
 OFF = 2

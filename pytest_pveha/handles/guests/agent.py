@@ -16,15 +16,15 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
-from pytest_pveha.clock import SECOND, Deadline, Instant
-from pytest_pveha.errors import ProtocolError, Unreachable, UsageError
+from pytest_pveha.base.clock import SECOND, Deadline, Instant
+from pytest_pveha.base.errors import ProtocolError, Unreachable, UsageError
+from pytest_pveha.base.passes import awaiting_answers, once_per_plan
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.json_reply import an_object
 from pytest_pveha.handles.shell import into, quote
 from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.pve_api import PveApi, Reply, api_path
 from pytest_pveha.handles.wire.ssh import CommandResult, killed_after
-from pytest_pveha.passes import awaiting_answers, once_per_plan
 from pytest_pveha.terms.guest_id import GuestId
 
 LARGEST_WRITE: Final = 61440

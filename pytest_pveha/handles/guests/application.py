@@ -7,15 +7,15 @@ from collections.abc import Mapping
 from dataclasses import KW_ONLY, dataclass, field
 from pathlib import Path
 
-from pytest_pveha.clock import READ, Clock, Deadline
-from pytest_pveha.errors import ProtocolError, SiteError, TimedOut, Unreachable
+from pytest_pveha.base.clock import READ, Clock, Deadline
+from pytest_pveha.base.errors import ProtocolError, SiteError, TimedOut, Unreachable
+from pytest_pveha.base.site_commands import run_command
 from pytest_pveha.handles.guests.client_failures import why_not_asked
 from pytest_pveha.handles.network.port_probe import OURS, why_unable_to_ask
 from pytest_pveha.handles.wire.name_lookup import known
 from pytest_pveha.handles.wire.ping import pinged
 from pytest_pveha.handles.wire.tcp import reason
 from pytest_pveha.handles.wire.web_page import WebPage, get_page, server
-from pytest_pveha.site_commands import run_command
 
 
 @dataclass(frozen=True, slots=True)

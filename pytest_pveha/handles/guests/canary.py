@@ -22,8 +22,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from pytest_pveha.clock import Deadline, Instant
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline, Instant
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles import programs
 from pytest_pveha.handles.guests.agent import CannotRun, Inside, ProgramResult
 

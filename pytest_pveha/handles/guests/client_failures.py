@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from pathlib import PurePath
 from typing import Final, NamedTuple
 
+from pytest_pveha.base.site_commands import CommandEnd
 from pytest_pveha.handles.network.port_probe import why_unable_to_ask
-from pytest_pveha.site_commands import CommandEnd
 
 _NOT_RUN: Final = (126, 127)
 """The exit statuses of a shell, ``env`` or ``timeout`` that can't start a program (POSIX)."""

@@ -6,7 +6,7 @@ from functools import cached_property
 from types import MappingProxyType
 from typing import SupportsIndex, overload
 
-from pytest_pveha.errors import SiteError, UsageError
+from pytest_pveha.base.errors import SiteError, UsageError
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.cluster.resources import GuestRow
 from pytest_pveha.handles.guests.application import Client, Host, Page

@@ -11,7 +11,7 @@ from enum import Enum, auto
 from pathlib import PurePosixPath
 from typing import Final, NamedTuple
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.base.clock import Deadline
 from pytest_pveha.handles.guests.agent import CannotRun, Inside
 from pytest_pveha.handles.guests.guest_system import ProgramFailed, output_of, run_program
 from pytest_pveha.handles.guests.guest_units import State, Unit, properties_of

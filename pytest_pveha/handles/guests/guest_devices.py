@@ -10,9 +10,9 @@ from typing import NamedTuple
 from pytest_pveha.handles.guests.guest_paths import HostPath, holds_data, host_paths, passed_through
 from pytest_pveha.handles.nodes.processor_types import inherited_features, needed_features
 from pytest_pveha.terms.boot_settings import BOOT_VOLUME, BOOT_VOLUME_SIZE, CORES, MEMORY
+from pytest_pveha.terms.guest_os import System, identity_of
 from pytest_pveha.terms.property_strings import disk_size, main_value, options_of
 from pytest_pveha.terms.site_size import MOST_GUESTS
-from pytest_pveha.terms.system import System, identity_of
 
 _DRIVE = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|efidisk0|tpmstate0|rootfs")
 _DISK = re.compile(r"(?:scsi|virtio|sata|ide)\d+|rootfs")

@@ -6,8 +6,8 @@ ip(8) with -o.
 
 import re
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.terms.guest_id import GuestId
 

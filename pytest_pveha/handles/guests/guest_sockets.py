@@ -12,7 +12,7 @@ from functools import cache, partial
 from ipaddress import IPv6Address, ip_address
 from typing import Final, NamedTuple
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.base.clock import Deadline
 from pytest_pveha.handles.guests.agent import CannotRun, Inside
 from pytest_pveha.handles.guests.guest_system import ProgramFailed, output_of, run_program
 

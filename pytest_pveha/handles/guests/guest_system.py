@@ -6,8 +6,8 @@ Sources: sha256sum(1), systemctl(1). Windows translates what ``certutil`` prints
 import re
 from typing import Final
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError, ReplyLost
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError, ReplyLost
 from pytest_pveha.handles.guests.agent import NOT_EXECUTED, Agent, AgentForbids, CannotRun, Inside, ProgramResult
 
 BOOTED: Final = ("running", "degraded")

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.base.clock import Deadline
 from pytest_pveha.handles.guests.agent import Inside
 from pytest_pveha.handles.guests.guest_sockets import SESSION
 from pytest_pveha.handles.guests.guest_system import output_of

@@ -6,7 +6,7 @@ Sources: qm.conf(5), pct.conf(5); qemu-server 9.2.6, QemuServer.pm (foreach_voli
 import re
 from dataclasses import dataclass
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.base.clock import Deadline
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.shell_reading import good

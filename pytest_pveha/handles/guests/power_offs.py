@@ -12,7 +12,7 @@ import json
 import re
 from contextlib import suppress
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.base.clock import Deadline
 from pytest_pveha.handles.node import Node
 from pytest_pveha.terms.guest_id import GuestId
 

@@ -6,8 +6,8 @@ from ipaddress import ip_address
 from itertools import pairwise
 from typing import NamedTuple
 
-from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.network.ring_cards import RingWiring, wiring_reading
+from pytest_pveha.base.errors import ProtocolError
+from pytest_pveha.handles.network.underlying_nics import RingWiring, wiring_reading
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.shell_reading import Reading

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.base.clock import Deadline
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes.boot import NETWORK
 from pytest_pveha.handles.shell_reading import Reading, whatever_printed

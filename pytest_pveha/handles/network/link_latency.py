@@ -7,8 +7,8 @@ cmap_keys(7); a link's latency there is the round trip in microseconds.
 import re
 from dataclasses import dataclass
 
-from pytest_pveha.clock import Deadline, Instant
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline, Instant
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 

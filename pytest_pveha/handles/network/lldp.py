@@ -6,7 +6,7 @@ Source: lldpcli(8), format ``keyvalue``.
 import re
 from dataclasses import dataclass
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.base.clock import Deadline
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ending_by
 from pytest_pveha.handles.shell_reading import whatever_printed

@@ -4,9 +4,9 @@ import json
 import re
 from typing import Any
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.network.ring_cards import RingWiring
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError
+from pytest_pveha.handles.network.underlying_nics import RingWiring
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell_reading import whatever_printed
 

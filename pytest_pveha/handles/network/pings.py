@@ -4,8 +4,8 @@ import json
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles import programs
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote

@@ -3,7 +3,7 @@
 import errno
 import socket
 
-from pytest_pveha.clock import Clock
+from pytest_pveha.base.clock import Clock
 from pytest_pveha.handles.wire.name_lookup import LOOKUP_TIMEOUT, Way, known, present_ways, ways
 from pytest_pveha.handles.wire.transport import transport_of
 

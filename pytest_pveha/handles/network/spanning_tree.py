@@ -9,8 +9,8 @@ import re
 from collections.abc import Collection, Iterator
 from typing import Any, NamedTuple
 
-from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.network.ring_cards import RingWiring
+from pytest_pveha.base.errors import ProtocolError
+from pytest_pveha.handles.network.underlying_nics import RingWiring
 from pytest_pveha.handles.node import Node
 
 _OF_A_GUEST = re.compile(r"(?:tap|veth|fwpr|fwln)\d+[ip]\d+")

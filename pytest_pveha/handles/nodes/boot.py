@@ -11,8 +11,8 @@ import re
 from collections.abc import Collection
 from typing import Any
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.shell_reading import printed, succeeds, whatever_printed

@@ -3,8 +3,8 @@
 import re
 from typing import NamedTuple
 
-from pytest_pveha.clock import Deadline, Instant
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline, Instant
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.node import UPTIME, Node, Uptime, uptime_of
 from pytest_pveha.handles.shell import all_of, quote
 

@@ -3,8 +3,8 @@
 import re
 from typing import Protocol
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.shell import ShellLine, all_of, into, quote
 from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.ssh import CommandResult

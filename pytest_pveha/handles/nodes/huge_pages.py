@@ -3,8 +3,8 @@
 Sources: Linux, Documentation/admin-guide/mm/hugetlbpage.rst; qemu-server 9.2.6, QemuServer/Memory.pm.
 """
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.guests.guest_paths import exists
 from pytest_pveha.handles.node import Node
 

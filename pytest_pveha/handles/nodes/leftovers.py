@@ -8,8 +8,8 @@ import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError, SiteError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell_reading import Answers, Reading, printed
 from pytest_pveha.handles.wire.bmc import boot_flags

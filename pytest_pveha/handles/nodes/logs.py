@@ -13,8 +13,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from itertools import pairwise
 
-from pytest_pveha.clock import SECOND, Deadline, seconds_left
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import SECOND, Deadline, seconds_left
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.node import ClockOffset, JournalLine, Node
 from pytest_pveha.handles.shell import all_of, piped
 from pytest_pveha.handles.wire.ssh import CommandResult, ShellLine, quote

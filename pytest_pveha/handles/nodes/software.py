@@ -10,8 +10,8 @@ from collections.abc import Collection
 from contextlib import suppress
 from typing import Any, Final
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.json_reply import JsonObject, some_rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes import watchdog

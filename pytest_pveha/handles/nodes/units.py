@@ -3,8 +3,8 @@
 import re
 from collections.abc import Iterable
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.nodes.disk import Disk, LineRunner
 from pytest_pveha.handles.shell import ShellLine, all_of, each_of, ignoring_errors, one_of, quote
 from pytest_pveha.handles.shell_reading import Reading

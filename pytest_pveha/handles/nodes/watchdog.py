@@ -3,8 +3,8 @@
 import re
 from contextlib import suppress
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell_reading import Answers, printed, whatever_printed
 from pytest_pveha.terms.watchdogs import SOFTDOG

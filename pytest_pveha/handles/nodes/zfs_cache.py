@@ -8,7 +8,7 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from pytest_pveha.clock import Clock, Deadline
+from pytest_pveha.base.clock import Clock, Deadline
 from pytest_pveha.handles.cluster.cluster import Cluster, GuestRow
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node

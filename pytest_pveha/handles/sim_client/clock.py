@@ -16,9 +16,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha.clock import CONNECTION_IS_LOST, SECOND, Deadline, Decided, Instant, Task
-from pytest_pveha.errors import Interrupted, SiteBusy, TimedOut, Unreachable
-from pytest_pveha.passes import awaiting_answers, forget
+from pytest_pveha.base.clock import CONNECTION_IS_LOST, SECOND, Deadline, Decided, Instant, Task
+from pytest_pveha.base.errors import Interrupted, SiteBusy, TimedOut, Unreachable
+from pytest_pveha.base.passes import awaiting_answers, forget
 
 MAIN_RANK = 9
 """The main thread runs after all others of the same moment, so that it sees what they saw."""

@@ -18,13 +18,13 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha import linux
-from pytest_pveha.errors import SiteError, UsageError
+from pytest_pveha.base import linux
+from pytest_pveha.base.errors import SiteError, UsageError
 from pytest_pveha.handles.sim_client.clock import SiteClock, stop_site
 from pytest_pveha.inventory import InventoryFile, simulator_spec
+from pytest_pveha.inventory.cross_checks import named_switches
 from pytest_pveha.inventory.hardware import Operator, Switch
 from pytest_pveha.inventory.power import controls
-from pytest_pveha.inventory.rules import named_switches
 from pytest_pveha.inventory.simulated import served_probes, simulates_pdu, speaks_tls
 from pytest_pveha.inventory.storage import StorageFailover
 from pytest_pveha.inventory.workload import Probe

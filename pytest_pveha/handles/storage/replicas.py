@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from shlex import join
 from types import MappingProxyType
 
-from pytest_pveha.clock import SECOND, Instant
+from pytest_pveha.base.clock import SECOND, Instant
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.handles.storage.replication import ReplicaSnapshot, Status

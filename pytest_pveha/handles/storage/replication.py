@@ -8,8 +8,8 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.cluster import schedules
 from pytest_pveha.handles.json_reply import JsonObject, once, some_rows
 from pytest_pveha.handles.node import Node

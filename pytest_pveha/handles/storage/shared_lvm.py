@@ -9,8 +9,8 @@ the group's metadata without Proxmox's cluster lock. Deactivating changes only t
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from pytest_pveha.clock import Clock
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import Clock
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storage.storages import LVM, Defined
 from pytest_pveha.handles.wire.ssh import quote

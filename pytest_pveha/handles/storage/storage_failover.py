@@ -3,8 +3,8 @@
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pytest_pveha.clock import Clock
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Clock
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.guests.application import Client
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.handles.wire import transcript

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pytest_pveha.clock import Clock
+from pytest_pveha.base.clock import Clock
 from pytest_pveha.handles.guests.application import Client
 
 TIMEOUT = 60.0

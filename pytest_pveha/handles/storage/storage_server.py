@@ -7,8 +7,8 @@ import math
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError, SiteError
 from pytest_pveha.handles.guests.guest_devices import Drive
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage import multipath, storages

@@ -12,15 +12,15 @@ from functools import partial
 from itertools import chain
 from typing import Final
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import ProtocolError, SiteError, UnknownCertificate, Unreachable
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError, SiteError, UnknownCertificate, Unreachable
+from pytest_pveha.base.passes import once_per_pass
 from pytest_pveha.handles.backup.backups import Backup, Backups
 from pytest_pveha.handles.json_reply import JsonObject, once, some_rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.wire.pve_api import PveApi, api_path
 from pytest_pveha.inventory.storage import Backup as BackupBlock
-from pytest_pveha.passes import once_per_pass
 
 NFS = "nfs"
 ISCSI = "iscsi"

@@ -10,8 +10,8 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from pytest_pveha.clock import SECOND, Deadline
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import SECOND, Deadline
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles import programs
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote

@@ -15,8 +15,8 @@ from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
 from urllib.parse import urlencode, urlsplit
 
-from pytest_pveha.clock import READ, Clock
-from pytest_pveha.errors import AuthRefused, ProtocolError, TimedOut, Unreachable, printable
+from pytest_pveha.base.clock import READ, Clock
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, TimedOut, Unreachable, printable
 from pytest_pveha.handles.wire import redaction
 from pytest_pveha.handles.wire.tcp import Address, Hold, reason
 from pytest_pveha.handles.wire.tls import Trust, open_tls

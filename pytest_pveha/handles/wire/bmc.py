@@ -3,8 +3,8 @@
 from dataclasses import dataclass, field
 from typing import Literal
 
-from pytest_pveha.clock import Instant
-from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.base.clock import Instant
+from pytest_pveha.base.errors import ProtocolError, SiteError
 
 PowerCommand = Literal["off", "on", "cycle", "reset", "soft"]
 

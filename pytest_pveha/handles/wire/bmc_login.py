@@ -9,8 +9,8 @@ import os
 import threading
 from collections.abc import Callable
 
-from pytest_pveha.clock import SECOND, Clock
-from pytest_pveha.errors import AuthRefused
+from pytest_pveha.base.clock import SECOND, Clock
+from pytest_pveha.base.errors import AuthRefused
 from pytest_pveha.handles.wire.redaction import Hidden
 
 AGAIN = 120 * SECOND

@@ -10,8 +10,8 @@ from pathlib import Path
 import paramiko
 from paramiko.ssh_exception import IncompatiblePeer
 
-from pytest_pveha.clock import Clock, Deadline, LiveClock
-from pytest_pveha.errors import AuthRefused, ProtocolError, PvehaError, Unreachable, UsageError
+from pytest_pveha.base.clock import Clock, Deadline, LiveClock
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, PvehaError, Unreachable, UsageError
 from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.name_lookup import ways
 from pytest_pveha.handles.wire.ssh import SshTarget, shown_host_key, tunnel

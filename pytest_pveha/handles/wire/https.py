@@ -19,7 +19,7 @@ import urllib3.connection
 import urllib3.connectionpool
 import urllib3.exceptions
 
-from pytest_pveha.errors import ProtocolError, TimedOut, printable
+from pytest_pveha.base.errors import ProtocolError, TimedOut, printable
 from pytest_pveha.handles.wire import redaction
 from pytest_pveha.handles.wire.tcp import Address, Hold
 from pytest_pveha.handles.wire.tls import Trust, open_tls

@@ -23,9 +23,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha import linux
-from pytest_pveha.clock import SECOND, Clock, Deadline, Instant
-from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, TimedOut, Unreachable
+from pytest_pveha.base import linux
+from pytest_pveha.base.clock import SECOND, Clock, Deadline, Instant
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, SiteError, TimedOut, Unreachable
 from pytest_pveha.handles.wire import ipmi_commands, transcript
 from pytest_pveha.handles.wire.bmc import AfterOutage, BmcAccess, NodeCommands, PowerCommand, PowerReading, SelEntry
 from pytest_pveha.handles.wire.bmc_login import Login, RefusedLogins

@@ -26,7 +26,7 @@ import sys
 import threading
 from typing import Any, NoReturn
 
-from pytest_pveha import linux
+from pytest_pveha.base import linux
 
 LOOP_TURN = 1.0
 """Seconds of one turn of pyghmi's event loop. The parent's deadline ends a call, not this."""

@@ -3,9 +3,9 @@
 import re
 import subprocess
 
-from pytest_pveha.clock import Clock, Deadline
-from pytest_pveha.errors import ProtocolError
-from pytest_pveha.site_commands import without_secrets
+from pytest_pveha.base.clock import Clock, Deadline
+from pytest_pveha.base.errors import ProtocolError
+from pytest_pveha.base.site_commands import without_secrets
 
 _ANSWERED = 0
 _SILENT = 1

@@ -17,14 +17,14 @@ from typing import Protocol, cast
 
 lazy import paramiko
 
-from pytest_pveha.clock import READ, Clock, Deadline, seconds_left
-from pytest_pveha.errors import AuthRefused, SiteError, TimedOut, Unreachable, UsageError
+from pytest_pveha.base.clock import READ, Clock, Deadline, seconds_left
+from pytest_pveha.base.errors import AuthRefused, SiteError, TimedOut, Unreachable, UsageError
+from pytest_pveha.base.passes import once_per_pass
 from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.persistent_shell import KeptShell
 from pytest_pveha.handles.wire.ssh import PRELUDE, CommandResult, Ssh, killed_after, logged_command, quote
 from pytest_pveha.handles.wire.streams import CHUNK
 from pytest_pveha.inventory.values import joined
-from pytest_pveha.passes import once_per_pass
 
 OPENING = 60.0
 """Seconds for a login and the start of its program."""

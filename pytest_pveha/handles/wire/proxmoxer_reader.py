@@ -7,7 +7,7 @@ from typing import Any
 
 from proxmoxer.core import ProxmoxResource
 
-from pytest_pveha.errors import UnsafeTarget
+from pytest_pveha.base.errors import UnsafeTarget
 from pytest_pveha.handles.wire.pve_api import PveApi
 
 __all__ = ["ProxmoxResource", "reader"]

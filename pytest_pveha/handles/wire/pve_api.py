@@ -20,8 +20,8 @@ import tenacity
 from proxmoxer.core import SERVICES, ProxmoxResource, ResourceException
 from pydantic_core import from_json
 
-from pytest_pveha.clock import READ, Clock, Deadline, Instant
-from pytest_pveha.errors import (
+from pytest_pveha.base.clock import READ, Clock, Deadline, Instant
+from pytest_pveha.base.errors import (
     AuthRefused,
     ProtocolError,
     ReplyLost,
@@ -33,6 +33,7 @@ from pytest_pveha.errors import (
     UsageError,
     printable,
 )
+from pytest_pveha.base.passes import forget, once_per_pass
 from pytest_pveha.handles.wire import ceph_json, redaction, transcript
 from pytest_pveha.handles.wire.form_client import FormClient, Response
 from pytest_pveha.handles.wire.https import KeptConnection, hung_up, protocol_error, root
@@ -40,7 +41,6 @@ from pytest_pveha.handles.wire.tcp import Address, reason
 from pytest_pveha.handles.wire.tls import Trust
 from pytest_pveha.handles.wire.transcript_secrets import safe_parameter
 from pytest_pveha.handles.wire.transport import ApiConnection, Caller, DirectTransport, transport_of
-from pytest_pveha.passes import forget, once_per_pass
 from pytest_pveha.terms.site_size import MOST_GUESTS
 
 LARGEST_REPLY = 16 * 1024 * 1024

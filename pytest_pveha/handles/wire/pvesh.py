@@ -10,8 +10,8 @@ from http import HTTPStatus
 from typing import Any
 from urllib.parse import unquote
 
-from pytest_pveha.clock import READ, Deadline, seconds_left
-from pytest_pveha.errors import ProtocolError, SiteError, Unreachable
+from pytest_pveha.base.clock import READ, Deadline, seconds_left
+from pytest_pveha.base.errors import ProtocolError, SiteError, Unreachable
 from pytest_pveha.handles import programs
 from pytest_pveha.handles.wire import ceph_json, redaction
 from pytest_pveha.handles.wire.piped_shell import PipedShell

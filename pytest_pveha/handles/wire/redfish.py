@@ -22,8 +22,16 @@ from requests.auth import AuthBase
 from sushy import exceptions
 from sushy.connector import Connector
 
-from pytest_pveha.clock import Clock, Deadline
-from pytest_pveha.errors import AuthRefused, ProtocolError, PvehaError, SiteError, TimedOut, Unreachable, UsageError
+from pytest_pveha.base.clock import Clock, Deadline
+from pytest_pveha.base.errors import (
+    AuthRefused,
+    ProtocolError,
+    PvehaError,
+    SiteError,
+    TimedOut,
+    Unreachable,
+    UsageError,
+)
 from pytest_pveha.handles.wire import redaction, transcript
 from pytest_pveha.handles.wire.bmc import (
     NO_OVERRIDE,

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
-from pytest_pveha.clock import SECOND, Clock, Deadline
+from pytest_pveha.base.clock import SECOND, Clock, Deadline
 
 
 class RequestLimit:

@@ -27,15 +27,15 @@ import paramiko
 from paramiko.hostkeys import HostKeys
 from paramiko.ssh_exception import IncompatiblePeer
 
-from pytest_pveha.clock import READ, Clock, Deadline, Instant, seconds_left
-from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, TimedOut, Unreachable, UsageError
+from pytest_pveha.base.clock import READ, Clock, Deadline, Instant, seconds_left
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, SiteError, TimedOut, Unreachable, UsageError
+from pytest_pveha.base.passes import forget, once_per_pass
+from pytest_pveha.base.whole_files import read_whole
 from pytest_pveha.handles.wire import login_greeting, redaction, transcript
 from pytest_pveha.handles.wire.persistent_shell import KeptShell
 from pytest_pveha.handles.wire.streams import CHUNK, Stream
 from pytest_pveha.handles.wire.tcp import BACKSTOP, Address, Hold, reason
 from pytest_pveha.handles.wire.transport import Caller, DirectTransport, SshConnection, transport_of
-from pytest_pveha.passes import forget, once_per_pass
-from pytest_pveha.whole_files import read_whole
 
 KEEPALIVE_SECONDS = 15
 """Keeps firewalls from dropping an idle connection. Only with live clocks, because it runs in real time."""

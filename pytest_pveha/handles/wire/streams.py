@@ -1,6 +1,6 @@
 """The output of a command on another machine, up to a limit."""
 
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.errors import ProtocolError
 
 LARGEST_OUTPUT = 64 * 1024 * 1024
 """Most bytes of one output stream."""

@@ -6,7 +6,7 @@ import socket
 import struct
 import threading
 
-from pytest_pveha.clock import CONNECTION_IS_LOST
+from pytest_pveha.base.clock import CONNECTION_IS_LOST
 from pytest_pveha.handles.wire.name_lookup import ways
 from pytest_pveha.handles.wire.transport import SOCKETS, Transport
 

@@ -11,8 +11,8 @@ from typing import Any, NoReturn
 from testinfra.backend.base import BaseBackend, CommandResult
 from testinfra.host import Host
 
-from pytest_pveha.clock import Clock
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Clock
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.wire import redaction, transcript
 from pytest_pveha.handles.wire.ssh import Ssh, quote
 

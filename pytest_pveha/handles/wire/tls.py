@@ -9,9 +9,9 @@ from pathlib import Path
 
 from cryptography.hazmat import asn1
 
-from pytest_pveha.errors import ProtocolError, UnknownCertificate, UsageError
+from pytest_pveha.base.errors import ProtocolError, UnknownCertificate, UsageError
+from pytest_pveha.base.whole_files import read_whole
 from pytest_pveha.handles.wire.tcp import Address, Hold
-from pytest_pveha.whole_files import read_whole
 
 _VERSION_TAG = b"\xa0"
 

@@ -11,8 +11,8 @@ from contextvars import ContextVar
 from functools import cached_property
 from typing import Protocol, Self
 
-from pytest_pveha.clock import SECOND, Clock
-from pytest_pveha.errors import PvehaError
+from pytest_pveha.base.clock import SECOND, Clock
+from pytest_pveha.base.errors import PvehaError
 from pytest_pveha.handles.wire import transcript_file
 from pytest_pveha.handles.wire.transcript_secrets import has_private_reply, safe_line, safe_reply
 

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from pytest_pveha.errors import PvehaError, UsageError
+from pytest_pveha.base.errors import PvehaError, UsageError
+from pytest_pveha.base.sealed_folders import sealed_around
 from pytest_pveha.handles.wire.transcript_secrets import safe_line
-from pytest_pveha.terms.sealed import sealed_around
 
 _VARIABLE = "PVEHA_TRANSCRIPT"
 _TITLE = "# Transcript of pytest-pveha"

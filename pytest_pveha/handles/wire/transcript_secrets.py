@@ -9,7 +9,7 @@ import re
 from contextlib import suppress
 from functools import lru_cache
 
-from pytest_pveha.errors import printable
+from pytest_pveha.base.errors import printable
 from pytest_pveha.handles.wire.redaction import BLANK, scrub
 
 _SECRET = (

@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from typing import Any, Protocol
 
-from pytest_pveha.clock import Clock
+from pytest_pveha.base.clock import Clock
 
 
 class Caller(Protocol):

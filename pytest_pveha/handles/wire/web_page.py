@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException
 from urllib.parse import urlsplit
 
-from pytest_pveha.clock import Clock, Deadline
-from pytest_pveha.errors import ProtocolError, TimedOut
+from pytest_pveha.base.clock import Clock, Deadline
+from pytest_pveha.base.errors import ProtocolError, TimedOut
 from pytest_pveha.handles.wire.tcp import Address, Hold
 from pytest_pveha.handles.wire.tls import trusting_anybody
 from pytest_pveha.handles.wire.transport import transport_of

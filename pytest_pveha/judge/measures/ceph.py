@@ -9,13 +9,13 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, Protocol
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.intervals import Span, ValuePeriod, spells_among, spells_of
 from pytest_pveha.judge.measured import Measured, between, counted
+from pytest_pveha.judge.observed_during_fault import inside
 from pytest_pveha.judge.records import SECOND, TestFacts, strings
 from pytest_pveha.judge.registry import UNWATCHED, Definition, Measure
 from pytest_pveha.judge.scene import begin_of_faults
-from pytest_pveha.judge.watched import inside
 from pytest_pveha.logbook.kinds import INACTIVE_GROUPS, NOT_LISTED, Samples, Seen
 from pytest_pveha.terms.finding import Premise
 

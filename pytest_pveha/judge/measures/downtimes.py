@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.blind_spots import THROUGH_ITS_NODE
 from pytest_pveha.judge.guest_history import causes, failback_spans
 from pytest_pveha.judge.guest_networks import unwatched_networks, watched_networks
@@ -27,10 +27,10 @@ from pytest_pveha.judge.outages import (
 from pytest_pveha.judge.records import SECOND, TestFacts, known
 from pytest_pveha.judge.registry import Definition, HasSid, Measure
 from pytest_pveha.logbook.kinds import Samples
-from pytest_pveha.terms.changes import OTHERS
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.tasks import ASK_TO_MOVE, ChangeKind
+from pytest_pveha.terms.who_changed import OTHERS
 
 STOPS: Final = 90 * SECOND
 """Time (ns) in which HA stops a guest on request: two rounds, and a minute for its shutdown."""

@@ -8,9 +8,8 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.blind_spots import THROUGH_ITS_NODE
-from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measured import Measured, at_least, outage_between, seconds_up
 from pytest_pveha.judge.outages import (
     LASTING,
@@ -21,6 +20,7 @@ from pytest_pveha.judge.outages import (
 )
 from pytest_pveha.judge.records import FaultRecord, TestFacts, known
 from pytest_pveha.judge.registry import Definition, HasSid, Measure
+from pytest_pveha.judge.tested_fault import begin_of, effect_of
 from pytest_pveha.logbook.kinds import SWITCHED_POWER, Samples
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import Placement, seen_name

@@ -9,12 +9,12 @@ between ``low`` and ``high`` (mono ns).
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
-from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.incident import effect_of
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, at_least, between, counted, outage_between
 from pytest_pveha.judge.measures import durations
 from pytest_pveha.judge.records import FaultRecord, TestFacts, mapping, strings, text
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasName, HasSid, Measure
+from pytest_pveha.judge.tested_fault import effect_of
 from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.terms.expectations import FAILBACK
 from pytest_pveha.terms.finding import Premise

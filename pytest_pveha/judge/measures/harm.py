@@ -6,7 +6,7 @@ Method: contributing/judging.md.
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, counted
 from pytest_pveha.judge.records import TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, Measure, names

@@ -5,7 +5,7 @@ from dataclasses import replace
 from itertools import product
 from typing import Any
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, counted
 from pytest_pveha.judge.records import TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, Measure

@@ -8,17 +8,17 @@ from functools import partial
 from itertools import combinations, product
 from typing import Any
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.deaths import death_if_seen
-from pytest_pveha.judge.incident import cut_of
 from pytest_pveha.judge.intervals import Span, ValuePeriod, spells_of, touches
 from pytest_pveha.judge.measured import Measured, counted, seconds_up
+from pytest_pveha.judge.observed_during_fault import answered_since, inside
 from pytest_pveha.judge.records import TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure, names
-from pytest_pveha.judge.watched import answered_since, inside
+from pytest_pveha.judge.tested_fault import cut_of
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import seen_name
-from pytest_pveha.terms.watching import BLIND
+from pytest_pveha.terms.poll_intervals import BLIND
 
 
 def judge_overlaps(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:

@@ -8,18 +8,18 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.deaths import death_if_seen
-from pytest_pveha.judge.incident import cut_of
 from pytest_pveha.judge.intervals import ValuePeriod, changes, shared, spells_of
 from pytest_pveha.judge.measured import Measured, between, counted
+from pytest_pveha.judge.observed_during_fault import answered_since, inside, watched_since
 from pytest_pveha.judge.records import FaultRecord, TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, Measure, names
-from pytest_pveha.judge.watched import answered_since, inside, watched_since
+from pytest_pveha.judge.tested_fault import cut_of
 from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import node_in, seen_name
-from pytest_pveha.terms.watching import BLIND
+from pytest_pveha.terms.poll_intervals import BLIND
 
 
 def judge_both_quorate(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, Protocol
 
-from pytest_pveha.errors import Inconclusive, NothingToMeasure
+from pytest_pveha.base.errors import Inconclusive, NothingToMeasure
 from pytest_pveha.judge.intervals import Span, changes
 from pytest_pveha.judge.measured import Measured, between
 from pytest_pveha.judge.measures.writes import mean_of, write_ratio

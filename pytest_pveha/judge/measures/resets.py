@@ -10,15 +10,15 @@ from dataclasses import replace
 from itertools import chain
 from typing import Any, Final
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.deaths import death_of
-from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.intervals import Span
 from pytest_pveha.judge.measured import Measured, between, counted
+from pytest_pveha.judge.observed_during_fault import answered_since
 from pytest_pveha.judge.records import SECOND, TestFacts, strings, text
 from pytest_pveha.judge.registry import Definition, HasName, Measure, names
 from pytest_pveha.judge.scene import reset_since
-from pytest_pveha.judge.watched import answered_since
+from pytest_pveha.judge.tested_fault import begin_of, effect_of
 from pytest_pveha.logbook.kinds import Seen
 
 STAMP_AFTER_FEED: Final = round(0.3 * SECOND)

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, Protocol
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, at_least, between, seconds_up, sum_of
 from pytest_pveha.judge.records import SECOND, TestFacts, integer, real, strings
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure

@@ -6,7 +6,7 @@ Method: contributing/judging.md, "Corosync's margin".
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, number
 from pytest_pveha.judge.records import TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, Measure, names

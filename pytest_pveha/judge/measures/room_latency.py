@@ -11,7 +11,7 @@ from itertools import pairwise
 from statistics import median_high
 from typing import Any, Final, NamedTuple
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, greatest, number
 from pytest_pveha.judge.records import TestFacts, strings, text
 from pytest_pveha.judge.registry import Definition, Measure

@@ -10,7 +10,7 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Any, Final
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import scene
 from pytest_pveha.judge.intervals import Span, touches

@@ -9,7 +9,7 @@ from dataclasses import replace
 from math import ceil, floor, sqrt
 from typing import Any, Final, NamedTuple, Protocol
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, number
 from pytest_pveha.judge.records import SECOND, TestFacts
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasSid, Measure

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, between, sum_of
 from pytest_pveha.judge.measures.restores import judge_backup_age, judge_restore_time
 from pytest_pveha.judge.measures.steps import is_done, taken

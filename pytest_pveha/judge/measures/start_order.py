@@ -7,12 +7,12 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.incident import begin_of
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, between
 from pytest_pveha.judge.measures import durations
 from pytest_pveha.judge.records import TestFacts, strings, text
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure, names
+from pytest_pveha.judge.tested_fault import begin_of
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.placement import node_in, seen_name

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, between, counted
 from pytest_pveha.judge.records import TestFacts, strings
 from pytest_pveha.judge.registry import Definition, Measure

@@ -9,12 +9,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple, Protocol
 
-from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.incident import effect_of
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, between, counted
+from pytest_pveha.judge.observed_during_fault import answered_since
 from pytest_pveha.judge.records import SECOND, TestFacts, strings
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasName, HasSid, Measure, names
-from pytest_pveha.judge.watched import answered_since
+from pytest_pveha.judge.tested_fault import effect_of
 from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.guest_id import GuestId

@@ -6,9 +6,8 @@ Method: contributing/judging.md, "Deaths" and "The two sides of a cut".
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, Protocol
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.deaths import death_if_seen, death_of
-from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measured import Measured, between, counted, seconds_down, seconds_up
 from pytest_pveha.judge.measures.resets import (
     HARDWARE_TIMEOUT,
@@ -18,10 +17,11 @@ from pytest_pveha.judge.measures.resets import (
     nodes_to_die,
     victim_of,
 )
+from pytest_pveha.judge.observed_during_fault import inside, watched_since
 from pytest_pveha.judge.phases import first_start
 from pytest_pveha.judge.records import SECOND, TestFacts, known, mapping, strings, text
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure
-from pytest_pveha.judge.watched import inside, watched_since
+from pytest_pveha.judge.tested_fault import begin_of, effect_of
 from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import Placement

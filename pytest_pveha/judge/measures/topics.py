@@ -5,8 +5,8 @@ from dataclasses import replace
 from itertools import chain
 from typing import Any
 
-from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge import recorded
+from pytest_pveha.base.errors import Inconclusive
+from pytest_pveha.judge import recorded_findings
 from pytest_pveha.judge.measured import Measured, counted
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.registry import Definition, Measure
@@ -23,7 +23,7 @@ def judge_unmet(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Mea
         raise Inconclusive(f"nothing was expected about {subject}")
     unmet = [row for row in expectations if row.outcome == "not_met"]
     undecided = [row for row in expectations if row.outcome not in ("met", "not_met", "not_there")]
-    findings = chain.from_iterable(map(recorded.of_expectation, unmet + undecided))
+    findings = chain.from_iterable(map(recorded_findings.of_expectation, unmet + undecided))
     return replace(counted(len(unmet), len(unmet) + len(undecided)), findings=tuple(findings))
 
 

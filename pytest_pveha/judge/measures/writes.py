@@ -14,7 +14,7 @@ from itertools import combinations, islice, zip_longest
 from math import sqrt
 from typing import Any, Final, Protocol
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.intervals import ValuePeriod, shared, spells_of
 from pytest_pveha.judge.measured import Measured, at_least, counted, greatest, number, seconds_down, seconds_up
 from pytest_pveha.judge.measures.process_overlaps import ran_on

@@ -10,7 +10,7 @@ from importlib import import_module
 from pkgutil import iter_modules
 from typing import Final
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.claims import EVERYBODY, UNMEASURED, ClaimVerdict
 from pytest_pveha.judge.measured import counted
 from pytest_pveha.judge.records import TestFacts

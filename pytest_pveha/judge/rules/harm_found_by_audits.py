@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.claims import EVERYBODY
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules.rule import Breach, rule

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import scene
 from pytest_pveha.judge.blind_spots import NO_NETWORK, THROUGH_ITS_NODE

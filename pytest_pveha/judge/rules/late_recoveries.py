@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import own_silences, scene
 from pytest_pveha.judge.guest_history import silences

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge import scene
 from pytest_pveha.judge.intervals import ValuePeriod, spells_of
 from pytest_pveha.judge.measured import seconds_down, seconds_up

@@ -66,8 +66,8 @@ def rule(
 
     Args:
         headline: of a breach; see ``Code``. It may name the breach's ``{subject}`` and ``{count}``.
-        since: the version of the rules for judging (``logbook.rules``) in which it appeared. Older runs didn't watch
-            for it, so it doesn't judge them.
+        since: the version of the rules for judging (``logbook.rules_version``) in which it appeared. Older runs
+            didn't watch for it, so it doesn't judge them.
         level: that of its own code; ``unknown`` if each breach has another code, so that its own means "can't tell".
         watchers: the functions in ``observe/watchers/`` whose lines it reads. Probes, canaries and the cluster's tasks
             are always watched.

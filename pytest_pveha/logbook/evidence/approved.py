@@ -5,7 +5,7 @@ import json
 from pathlib import Path
 from typing import Any, Final
 
-from pytest_pveha.errors import BadSignature
+from pytest_pveha.base.errors import BadSignature
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.logbook.evidence.manifest import SealFinding, is_plain_file
 

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from pytest_pveha.base.sealed_folders import sealed_around
 from pytest_pveha.logbook.evidence.manifest import INCIDENTS, RECORDS, UNLISTED
-from pytest_pveha.terms.sealed import sealed_around
 
 _OF_A_SITE: Final = (RECORDS, INCIDENTS, ".history.sqlite", ".overview.json")
 """What we write beside a site's runs."""

@@ -14,14 +14,14 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from pytest_pveha.errors import EvidenceError
+from pytest_pveha.base.errors import EvidenceError
+from pytest_pveha.base.sealed_folders import INCIDENT as INCIDENT
+from pytest_pveha.base.sealed_folders import JOURNAL
+from pytest_pveha.base.sealed_folders import MANIFEST as MANIFEST
+from pytest_pveha.base.sealed_folders import RECORD as RECORD
+from pytest_pveha.base.whole_files import sync_folder, write_whole
 from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.logbook.upgrade.sealed_journal import Extended, extension
-from pytest_pveha.terms.sealed import INCIDENT as INCIDENT
-from pytest_pveha.terms.sealed import JOURNAL
-from pytest_pveha.terms.sealed import MANIFEST as MANIFEST
-from pytest_pveha.terms.sealed import RECORD as RECORD
-from pytest_pveha.whole_files import sync_folder, write_whole
 
 SIGNATURE = "MANIFEST.sig"
 ALLOWED_SIGNERS = "allowed_signers"

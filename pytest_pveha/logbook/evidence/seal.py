@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from pytest_pveha.errors import EvidenceError
+from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.logbook.evidence.manifest import (
     ALLOWED_SIGNERS,

@@ -24,9 +24,9 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.utils import CryptographyDeprecationWarning
 
-from pytest_pveha import linux
-from pytest_pveha.errors import BadSignature, EvidenceError
-from pytest_pveha.whole_files import read_whole, text_of
+from pytest_pveha.base import linux
+from pytest_pveha.base.errors import BadSignature, EvidenceError
+from pytest_pveha.base.whole_files import read_whole, text_of
 
 NAMESPACE = "pveha-evidence"
 """The namespace of a run's seal. A signature in one namespace is not valid in another."""

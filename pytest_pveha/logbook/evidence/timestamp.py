@@ -14,7 +14,8 @@ from typing import Final
 
 lazy import requests
 
-from pytest_pveha.errors import BadSignature, EvidenceError
+from pytest_pveha.base.errors import BadSignature, EvidenceError
+from pytest_pveha.base.whole_files import read_whole, text_of
 from pytest_pveha.logbook.evidence.manifest import (
     AUTHORITY,
     MANIFEST,
@@ -24,7 +25,6 @@ from pytest_pveha.logbook.evidence.manifest import (
     is_plain_file,
     write_durably,
 )
-from pytest_pveha.whole_files import read_whole, text_of
 
 MEDIA_TYPE: Final = "application/timestamp-query"
 """The request's media type: RFC 3161, section 3.4."""

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pytest_pveha.errors import BadSignature, EvidenceError
+from pytest_pveha.base.errors import BadSignature, EvidenceError
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.logbook.evidence.approved import check_approval
 from pytest_pveha.logbook.evidence.handed_over import came_with
@@ -27,7 +27,7 @@ from pytest_pveha.logbook.evidence.manifest import (
     says_simulated,
 )
 from pytest_pveha.logbook.evidence.timestamp import check_timestamp
-from pytest_pveha.logbook.rules import other_rules, rules_of
+from pytest_pveha.logbook.rules_version import other_rules, rules_of
 
 UNSIGNED = "this folder isn't signed, so anybody could have changed it and listed new checksums"
 NO_SIGNER = (
@@ -119,8 +119,8 @@ def verify_run(
 ) -> VerifyReport:
     """Verify the manifest, the signature and the verdict of a run folder. Its defects are findings, not errors.
 
-    Today's judge may give another verdict to a run that was judged by other rules (``logbook.rules``). The report names
-    that, and it is not a finding.
+    Today's judge may give another verdict to a run that was judged by other rules (``logbook.rules_version``). The
+    report names that, and it is not a finding.
 
     Args:
         allowed_signers: an allowed_signers or ``.pub`` file. One that came with the folder confirms no signer.

@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
+from pytest_pveha.logbook.json_models import model
 from pytest_pveha.logbook.kinds.base import MOST, NEVER, LineData
-from pytest_pveha.logbook.shape import model
 
 
 @model

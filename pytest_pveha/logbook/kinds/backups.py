@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
+from pytest_pveha.logbook.json_models import Omitted, model
 from pytest_pveha.logbook.kinds.base import LineData
-from pytest_pveha.logbook.shape import Omitted, model
 
 
 @model

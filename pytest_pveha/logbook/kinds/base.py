@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from typing import Any, ClassVar, Final
 
-from pytest_pveha.logbook.shape import Shape
+from pytest_pveha.logbook.json_models import Shape
 
 Write = Callable[[str, dict[str, Any]], object]
 """Writes one line: its kind and its data."""

@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
+from pytest_pveha.logbook.json_models import Omitted, Shape, model
 from pytest_pveha.logbook.kinds.base import MOST, LineData
-from pytest_pveha.logbook.shape import Omitted, Shape, model
 
 
 @model
@@ -63,7 +63,7 @@ class Services(Shape):
 
 @model
 class BootLoad(Shape):
-    """A boot's load and the delay that the other copies gave it, in seconds. ``judge/crowding.py`` explains them."""
+    """A boot's load and the delay that the other copies gave it, in seconds. See ``judge/boot_contention.py``."""
 
     own: float = 0.0
     delay: float = 0.0

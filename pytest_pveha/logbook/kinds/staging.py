@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import field
 from typing import Any, ClassVar
 
+from pytest_pveha.logbook.json_models import Omitted, model
 from pytest_pveha.logbook.kinds.base import LineData
-from pytest_pveha.logbook.shape import Omitted, model
 from pytest_pveha.terms.durations import length
 
 

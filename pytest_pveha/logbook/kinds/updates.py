@@ -3,9 +3,9 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from pytest_pveha.logbook.json_models import Omitted, model
 from pytest_pveha.logbook.kinds.base import LineData
 from pytest_pveha.logbook.kinds.staging import Trial
-from pytest_pveha.logbook.shape import Omitted, model
 
 
 @model

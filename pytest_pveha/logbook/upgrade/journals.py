@@ -7,7 +7,7 @@ from typing import Final
 
 from pytest_pveha.logbook.kinds import EventLine, ExpectLine, FaultPlan, GateLine, RunOpen, SnapshotLine, TestClose
 from pytest_pveha.logbook.line import Line
-from pytest_pveha.logbook.rules import RULES, UNNUMBERED
+from pytest_pveha.logbook.rules_version import RULES, UNNUMBERED
 from pytest_pveha.logbook.upgrade import sentences
 from pytest_pveha.logbook.upgrade.blocking_checks import with_blocking_checks
 from pytest_pveha.logbook.upgrade.fault_plans import with_about

@@ -10,10 +10,10 @@ from importlib import import_module
 from pkgutil import iter_modules
 from typing import Any
 
+from pytest_pveha.base.passes import Pass, no_pass
 from pytest_pveha.observe.answer import Answer
-from pytest_pveha.observe.audits.scene import Scene as Scene
+from pytest_pveha.observe.audits.audited_test import Scene as Scene
 from pytest_pveha.observe.condition import ask
-from pytest_pveha.passes import Pass, no_pass
 from pytest_pveha.terms.finding import CODES, Code, literal
 
 

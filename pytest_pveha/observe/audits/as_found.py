@@ -2,10 +2,10 @@
 
 from contextlib import suppress
 
-from pytest_pveha.errors import CantTell, NotMet
+from pytest_pveha.base.errors import CantTell, NotMet
 from pytest_pveha.observe.answer import Answer, cant_tell, no, wrong, yes
 from pytest_pveha.observe.audits import invariant
-from pytest_pveha.observe.audits.scene import Scene
+from pytest_pveha.observe.audits.audited_test import Scene
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration, settings

@@ -2,12 +2,12 @@
 
 from typing import Final
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.audits import invariant
-from pytest_pveha.observe.audits.scene import Scene
-from pytest_pveha.observe.logs.news import HEADLINES, UNREAD, Expected, scan
+from pytest_pveha.observe.audits.audited_test import Scene
+from pytest_pveha.observe.logs.bad_log_lines import HEADLINES, UNREAD, Expected, scan
 from pytest_pveha.terms.finding import define
 
 RING_NEWS = ("token-late", "retransmits", "link-down", "member-lost", "held-up")

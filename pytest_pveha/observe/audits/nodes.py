@@ -4,7 +4,7 @@ from typing import Final
 
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.audits import invariant
-from pytest_pveha.observe.audits.scene import Scene
+from pytest_pveha.observe.audits.audited_test import Scene
 from pytest_pveha.observe.ha import quorum_whole
 from pytest_pveha.terms.finding import define
 

@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 from pathlib import PurePosixPath
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import in_parallel
 from pytest_pveha.handles.ceph.maps import OsdMap
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storages import Defined
-from pytest_pveha.passes import in_parallel
 
 
 def ceph_storages(storages: Mapping[str, Defined]) -> set[str]:

@@ -11,8 +11,9 @@ import math
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 
-from pytest_pveha.clock import Instant
-from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.base.clock import Instant
+from pytest_pveha.base.errors import ProtocolError, SiteError
+from pytest_pveha.base.passes import as_of, once_per_pass
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.maps import OsdMap
 from pytest_pveha.handles.ceph.status import CephStatus
@@ -21,7 +22,6 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import as_of, once_per_pass
 
 ASK = 15.0
 """Seconds for one question by Ceph's own tool."""

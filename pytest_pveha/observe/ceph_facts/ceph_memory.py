@@ -1,6 +1,6 @@
 """What is remembered of Ceph from one question to the next."""
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 
 
 class CephMemory:

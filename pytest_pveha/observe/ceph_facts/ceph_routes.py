@@ -13,7 +13,7 @@ from functools import partial
 from ipaddress import ip_address
 from typing import NamedTuple
 
-from pytest_pveha.clock import Clock
+from pytest_pveha.base.clock import Clock
 from pytest_pveha.handles.ceph.maps import OsdMap
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.network import pings

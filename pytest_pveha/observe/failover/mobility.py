@@ -7,7 +7,7 @@ pve-container 6.1.10 (LXC/Migrate.pm). The rules are listed in contributing/plan
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Protocol
 
-from pytest_pveha.handles.cluster.preconditions import Preconditions
+from pytest_pveha.handles.cluster.migration_preconditions import Preconditions
 from pytest_pveha.handles.guests import machine_types
 from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
 from pytest_pveha.handles.guests.guest_volumes import ConfiguredVolume

@@ -1,7 +1,7 @@
 """The nodes' journals during one test, each read from a line that we wrote there before the first fault."""
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import ProtocolError, SiteError
 from pytest_pveha.handles.node import ClockOffset, JournalLine, Node
 from pytest_pveha.handles.nodes.logs import Marker, journal_begins, read_and_mark, whole_journal
 from pytest_pveha.observe.observer import Observer

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import Final
 
-from pytest_pveha.clock import Clock
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import Clock
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.node import JournalLine, Node
 from pytest_pveha.handles.nodes.logs import end_of_boot
 from pytest_pveha.terms.updates import CLEAN, RESET, UNKNOWN

@@ -4,9 +4,9 @@ from collections.abc import Collection
 from contextlib import suppress
 from functools import cached_property
 
-from pytest_pveha.clock import READ
-from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.network import services
+from pytest_pveha.base.clock import READ
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.handles.network import used_servers
 from pytest_pveha.handles.network.link_latency import echoes
 from pytest_pveha.handles.network.port_probe import address_of
 from pytest_pveha.handles.site import Site
@@ -39,11 +39,11 @@ class AddressOwners:
 
     def _macs_behind(self, address: str, node: str) -> frozenset[str]:
         """Return the MAC addresses that answer for the address in the node's own subnets."""
-        if not services.is_public(address):
+        if not used_servers.is_public(address):
             with suppress(SiteError):
                 echoes(self._site.nodes[node], address, 1, 1.0, self._site.clock.deadline(READ))
             with suppress(SiteError):
-                return services.neighbours(self._site.nodes[node], address)
+                return used_servers.neighbours(self._site.nodes[node], address)
         return frozenset()
 
     @cached_property

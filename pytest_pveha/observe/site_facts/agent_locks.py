@@ -8,7 +8,7 @@ pmxcfs starts or fetches the cluster's data, as after a cut (pve-cluster 9.1.6, 
 memdb_lock_expired and memdb_update_locks).
 """
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.handles.cluster.agent_lock import read_agent_lock
 from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.observe.answer import Answer, no, yes

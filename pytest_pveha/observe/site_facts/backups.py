@@ -5,13 +5,13 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Literal
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import in_parallel, once_per_plan
 from pytest_pveha.handles.backup.backups import Backup, Backups, Contents, unseen
 from pytest_pveha.handles.guests.guest_devices import boot_disk
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory.storage import Restore
-from pytest_pveha.passes import in_parallel, once_per_plan
 from pytest_pveha.terms.grouping import grouped
 
 SEARCHED = 12

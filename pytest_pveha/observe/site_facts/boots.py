@@ -9,8 +9,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from pytest_pveha.clock import Clock
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import Clock
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes.logs import gaps_between_boots
 from pytest_pveha.observe.observer import Observer

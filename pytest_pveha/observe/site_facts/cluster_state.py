@@ -5,7 +5,8 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache, cached_property, partial
 
-from pytest_pveha.errors import SiteError, Unreachable
+from pytest_pveha.base.errors import SiteError, Unreachable
+from pytest_pveha.base.passes import in_parallel, once_per_pass
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.cluster.cluster import MAX_WORKERS, GuestRow, Manager, Membership, NodeLoad, QuorumDevice
 from pytest_pveha.handles.cluster.ha_config import Rules
@@ -22,7 +23,6 @@ from pytest_pveha.observe.failover.placement import HaState
 from pytest_pveha.observe.failover.scheduler import BASIC, STATIC, Load, Size
 from pytest_pveha.observe.site_facts.guest_needs import Needs
 from pytest_pveha.observe.site_facts.node_shares import NodeShares, node_shares
-from pytest_pveha.passes import in_parallel, once_per_pass
 from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.lists import listed

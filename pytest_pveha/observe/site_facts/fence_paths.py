@@ -12,17 +12,17 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
-from pytest_pveha.clock import Instant, Task
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import Instant, Task
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import awaiting_answers
 from pytest_pveha.handles.bmc import ONCE, BmcAccess, LoginRefused, NodeCommands, PowerOnly
 from pytest_pveha.handles.fence_path import STDIN, BmcReply, FencePath
 from pytest_pveha.handles.node import Node
 from pytest_pveha.logbook.kinds import PathLine
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.beside import ask_beside
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.identity import BMC, compared, in_band
-from pytest_pveha.passes import awaiting_answers
+from pytest_pveha.observe.site_facts.bmc_identity import BMC, compared, in_band
+from pytest_pveha.observe.slow_devices import ask_beside
 from pytest_pveha.terms.finding import define
 from pytest_pveha.terms.packages import FENCE_PACKAGE
 

@@ -5,7 +5,7 @@ import posixpath
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from typing import Any, NamedTuple, cast
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.guests import guest_paths, guest_process
 from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
 from pytest_pveha.handles.guests.guest_paths import HostPath

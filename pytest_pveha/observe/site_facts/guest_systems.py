@@ -3,10 +3,10 @@
 from collections.abc import Collection
 from contextlib import suppress
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.handles.site import Site
-from pytest_pveha.passes import one_pass
-from pytest_pveha.terms.system import System
+from pytest_pveha.terms.guest_os import System
 
 
 def guest_systems(site: Site, sids: Collection[str]) -> dict[str, System]:

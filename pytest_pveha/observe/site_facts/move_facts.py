@@ -3,21 +3,21 @@
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 
-from pytest_pveha.errors import ProtocolError, SiteError
-from pytest_pveha.handles.cluster.preconditions import Preconditions
+from pytest_pveha.base.errors import ProtocolError, SiteError
+from pytest_pveha.base.passes import in_parallel
+from pytest_pveha.handles.cluster.migration_preconditions import Preconditions
 from pytest_pveha.handles.cluster.resources import NodeLoad
 from pytest_pveha.handles.guests import cloud_init, guest_process, guest_volumes, machine_types
 from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
 from pytest_pveha.handles.guests.guest_volumes import ConfiguredVolume
-from pytest_pveha.handles.network import ring_cards
+from pytest_pveha.handles.network import underlying_nics
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.failover.model import FailoverState
 from pytest_pveha.observe.offers import read_not_enabled
+from pytest_pveha.observe.site_facts.bmc_identity import own_marks
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.guest_needs import Needs
-from pytest_pveha.observe.site_facts.identity import own_marks
 from pytest_pveha.observe.site_facts.needed_services import served_by
-from pytest_pveha.passes import in_parallel
 from pytest_pveha.terms.guest_id import GuestId
 
 _PATIENCE = 10.0
@@ -122,7 +122,7 @@ class MoveFacts:
         return self._once(guest_process.links, self._site.nodes[node]).get(bridge, False)
 
     def addresses(self, node: str, bridge: str) -> frozenset[str]:
-        return self._once(ring_cards.wiring, self._site.nodes[node]).addresses_on(bridge)
+        return self._once(underlying_nics.wiring, self._site.nodes[node]).addresses_on(bridge)
 
     def is_runner(self, sid: str) -> bool:
         guest = {sid: self._cluster.guests[sid]}

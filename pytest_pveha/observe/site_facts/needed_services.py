@@ -4,12 +4,12 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
-from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.network import services
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.handles.network import used_servers
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storage.on_nodes import mount_at
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, ISCSI, NVME, PBS, Defined
+from pytest_pveha.handles.storage.storages_on_nodes import mount_at
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +22,7 @@ class NeededService:
 
 def quorum_device(site: Site) -> Iterator[NeededService]:
     if site.layout.device:
-        yield NeededService("the quorum device", services.resolved(next(iter(site.nodes)), site.layout.device))
+        yield NeededService("the quorum device", used_servers.resolved(next(iter(site.nodes)), site.layout.device))
 
 
 def storage_servers(site: Site, *, holding_guests: bool = False, backups: bool = False) -> Iterator[NeededService]:
@@ -40,13 +40,15 @@ def storage_servers(site: Site, *, holding_guests: bool = False, backups: bool =
             continue
         name = f"the server of storage {storage.name}"
         if storage.server:
-            yield NeededService(name, services.resolved(next(iter(site.nodes)), services.host_of(storage.server)))
+            yield NeededService(
+                name, used_servers.resolved(next(iter(site.nodes)), used_servers.host_of(storage.server))
+            )
         elif holds and (addresses := _portals(storage) or _mounted_from(site, storage)):
             yield NeededService(name, addresses)
 
 
 def _portals(storage: Defined) -> tuple[str, ...]:
-    return tuple(filter(services.is_address, map(services.host_of, storage.further_servers)))
+    return tuple(filter(used_servers.is_address, map(used_servers.host_of, storage.further_servers)))
 
 
 def _mounted_from(site: Site, storage: Defined) -> tuple[str, ...]:
@@ -63,7 +65,7 @@ def of_nodes(site: Site) -> list[NeededService]:
     """Return the nodes' name servers, file servers and time servers, once for each set of them."""
 
     def ask(node: Node) -> list[NeededService]:
-        return [*_names_and_files(node), NeededService("the time server", services.time_servers(node))]
+        return [*_names_and_files(node), NeededService("the time server", used_servers.time_servers(node))]
 
     found = (service for some in site.nodes.each(ask).values() for service in some)
     return [service for service in dict.fromkeys(found) if service.addresses]
@@ -92,14 +94,14 @@ def served_by(site: Site, homes: Mapping[str, str]) -> dict[str, str]:
 
 
 def _names_and_files(node: Node) -> Iterator[NeededService]:
-    yield NeededService("the name server", services.name_servers(node))
-    for target, address in services.file_servers(node).items():
+    yield NeededService("the name server", used_servers.name_servers(node))
+    for target, address in used_servers.file_servers(node).items():
         yield NeededService(f"the server of the mount {target}", (address,))
 
 
 def _routers(node: Node) -> Iterator[NeededService]:
     """A VPN server or a jump host is either a gateway of the node, or the address from which it sees us come."""
-    for address in services.gateways(node):
+    for address in used_servers.gateways(node):
         yield NeededService("a gateway of the nodes", (address,))
     yield NeededService("the machine through which the tests reach the nodes", (node.way().seen_from,))
 
@@ -116,7 +118,7 @@ def _owner(site: Site, address: str, owners: Mapping[str, str]) -> str:
     """Return the guest that has this IP address, or the MAC address behind it; empty if none of them does."""
     if address in owners:
         return owners[address]
-    macs_by_node = site.nodes.each(lambda node: services.neighbours(node, address))
+    macs_by_node = site.nodes.each(lambda node: used_servers.neighbours(node, address))
     for macs in macs_by_node.values():
         if known := owners.keys() & macs:
             return owners[min(known)]

@@ -13,16 +13,16 @@ from ipaddress import ip_address
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import once_per_pass
 from pytest_pveha.handles.guests.guest_devices import Hardware
-from pytest_pveha.handles.network import services
-from pytest_pveha.handles.network.ring_cards import RingWiring, wiring
+from pytest_pveha.handles.network import used_servers
+from pytest_pveha.handles.network.underlying_nics import RingWiring, wiring
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage import multipath
 from pytest_pveha.handles.storage.storages import ISCSI, MOUNTED_AT, NFS, Defined, mounts
 from pytest_pveha.observe.failover.obstacles import ServedNeed
-from pytest_pveha.passes import once_per_pass
 from pytest_pveha.terms.guest_id import GuestId
 
 _WITH_ONE_SERVER = frozenset({NFS, "cifs", ISCSI, "iscsidirect", "zfs"})
@@ -133,7 +133,7 @@ class _Search:
     def _server_of(self, storage: Defined) -> str | None:
         """Return the only node that serves the storage; None if it has another server, or several."""
         is_redundant = self._site.served.get(storage.name, False)
-        host = services.host_of(storage.server).lower()
+        host = used_servers.host_of(storage.server).lower()
         if storage.type == ISCSI and is_redundant:  # its portal only names the target's other portals
             return None
         node = self._node_called(host, may_float=is_redundant) if host else None
@@ -158,7 +158,7 @@ class _Search:
     def _resolved(self, host: str) -> tuple[str, ...]:
         for node in self._nodes:
             with suppress(SiteError):
-                return services.resolved(node, host)
+                return used_servers.resolved(node, host)
         raise SiteError(f"no node tells the address of the storage server {host}")
 
     def _owner(self, address: str, *, may_float: bool = False) -> str | None:

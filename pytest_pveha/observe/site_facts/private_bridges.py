@@ -4,10 +4,10 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.guests import guest_process
 from pytest_pveha.handles.guests.guest_devices import NicLink
-from pytest_pveha.handles.network.ring_cards import wiring
+from pytest_pveha.handles.network.underlying_nics import wiring
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.terms.lists import listed
 

@@ -5,8 +5,8 @@ import socket
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
-from pytest_pveha.clock import SECOND, Clock
-from pytest_pveha.errors import SiteError, Unreachable
+from pytest_pveha.base.clock import SECOND, Clock
+from pytest_pveha.base.errors import SiteError, Unreachable
 from pytest_pveha.handles.network.port_probe import knock, learn
 from pytest_pveha.handles.node import Node
 

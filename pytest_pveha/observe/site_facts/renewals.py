@@ -5,11 +5,11 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import in_parallel
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.passes import in_parallel
-from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.pasteable_paths import shell_word
 from pytest_pveha.terms.refusals import TOKEN_EXPIRES, refusal
 
 NOTICE: Final = timedelta(days=31)

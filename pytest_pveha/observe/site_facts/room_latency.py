@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
-from pytest_pveha.clock import Instant
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import Instant
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.layout import DEVICE, RoomConnections
 from pytest_pveha.handles.network.link_latency import PING_TIMEOUT, Echoes, LinkLatency, echoes, latencies, links_down
 from pytest_pveha.handles.node import Node

@@ -9,8 +9,8 @@ import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import ProtocolError, SiteError
 from pytest_pveha.handles.backup.backups import LOCKED, NOT_OWNER, WRONG_KEY, Backup, Contents, StorageUsage
 from pytest_pveha.handles.backup.isolation import new_volumes
 from pytest_pveha.handles.guests import guest_process

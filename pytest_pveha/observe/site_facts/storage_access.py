@@ -9,9 +9,9 @@ from contextlib import suppress
 from functools import cached_property
 from itertools import product
 
-from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.network import services
-from pytest_pveha.handles.network.ring_cards import gateway_to, wiring
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.handles.network import used_servers
+from pytest_pveha.handles.network.underlying_nics import gateway_to, wiring
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storage.storages import NFS
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
@@ -44,7 +44,7 @@ class StorageAccess:
         return sorted(name for name in used & defined.keys() if defined[name].type in _FILE_SERVERS)
 
     def _cause(self, name: str, storage: str) -> str | None:
-        host = services.host_of(self._state.storages[storage].server).lower()
+        host = used_servers.host_of(self._state.storages[storage].server).lower()
         if not host or name not in self._state.site.nodes.names:
             return None
         node = self._state.site.nodes[name]
@@ -65,15 +65,15 @@ class StorageAccess:
         return None
 
     def _name_servers(self, node: Node, host: str) -> list[str]:
-        if services.is_address(host) or host in services.names_in_hosts(node):
+        if used_servers.is_address(host) or host in used_servers.names_in_hosts(node):
             return []
-        return self._guests_with_all(node, services.resolvers(node))
+        return self._guests_with_all(node, used_servers.resolvers(node))
 
     def _gateway(self, node: Node, host: str) -> list[str]:
         if not self._may_run_a_router:
             return []
-        address = services.one_address(self._state.site.nodes.named(self._state.online), host)
-        if not services.is_address(address) or wiring(node).is_in_own_subnet(address):
+        address = used_servers.one_address(self._state.site.nodes.named(self._state.online), host)
+        if not used_servers.is_address(address) or wiring(node).is_in_own_subnet(address):
             return []
         return self._guests_with_all(node, [gateway_to(node, address)])
 
@@ -88,7 +88,7 @@ class StorageAccess:
         return sorted(guests)
 
     def _behind(self, node: Node, address: str) -> str | None:
-        macs = services.neighbours(node, address) & self._owners.keys()
+        macs = used_servers.neighbours(node, address) & self._owners.keys()
         return self._owners[min(macs)] if macs else None
 
     @cached_property
@@ -105,7 +105,7 @@ class StorageAccess:
         """Each MAC and IP address that a lost guest's configuration or its entry in the inventory has → that guest."""
         owners: dict[str, str] = {}
         for sid, hardware in self._state.read_hardware(self._guests).items():
-            owners |= dict.fromkeys(services.configured(hardware.config), sid)
+            owners |= dict.fromkeys(used_servers.configured(hardware.config), sid)
         for guest in (*self._state.site.guests, *self._state.site.without_ha):
             if guest.sid in self._guests:
                 targets = [probe.target for probe in (*guest.probes, *guest.slow_ports) if not probe.is_forwarded]

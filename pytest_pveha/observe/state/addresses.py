@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from contextlib import suppress
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.network.port_probe import address_of
-from pytest_pveha.handles.network.services import Cards, is_mac
+from pytest_pveha.handles.network.used_servers import Cards, is_mac
 from pytest_pveha.observe.observer import Observer
 
 

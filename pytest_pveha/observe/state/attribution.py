@@ -4,27 +4,27 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, partial
 
-from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import READ, SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster.ha_homes import together
 from pytest_pveha.logbook.kinds import Note
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.second_try import twice
 from pytest_pveha.observe.state import settings
-from pytest_pveha.observe.state.healed_run import HealedRun
-from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.observe.state.traces import (
+from pytest_pveha.observe.state.activity_traces import (
     read_history,
     read_move_request,
     read_power_offs,
     read_requests,
     read_tasks,
 )
-from pytest_pveha.terms.changes import PEOPLE, SLACK, Change, ChangeAuthor, ChangeClues, who_did
+from pytest_pveha.observe.state.healed_run import HealedRun
+from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.requests import PEOPLES_SETTINGS
 from pytest_pveha.terms.tasks import ASK_TO_MOVE, ASK_TO_STOP, BACKUP, MIGRATIONS, STARTS, ChangeKind, PveTask
+from pytest_pveha.terms.who_changed import PEOPLE, SLACK, Change, ChangeAuthor, ChangeClues, who_did
 
 _CAUSES_A_TASK = 3 * READ
 """Seconds after a test's own request in which a task may be the result of that request."""

@@ -2,15 +2,15 @@
 
 from collections.abc import Mapping
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.nodes import leftovers
 from pytest_pveha.logbook.kinds import Note
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.state.activity_traces import read_tasks
 from pytest_pveha.observe.state.attribution import as_before_faults, as_people_left_it, keep_places, started_again
 from pytest_pveha.observe.state.snapshot import Snapshot, by_others, outline
 from pytest_pveha.observe.state.started_at_boot import left_running, started_by_people
-from pytest_pveha.observe.state.traces import read_tasks
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement

@@ -9,15 +9,14 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster import configuration
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes.boot import NETWORK
 from pytest_pveha.observe.ceph_facts.ceph_map import read_osd_map
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.state.traces import read_requests, read_tasks
-from pytest_pveha.terms.changes import SLACK, Change, ChangeClues, who_did
+from pytest_pveha.observe.state.activity_traces import read_requests, read_tasks
 from pytest_pveha.terms.configuration import (
     CRUSH_RULE,
     FILES,
@@ -33,6 +32,7 @@ from pytest_pveha.terms.configuration import is_of_file as is_of_file
 from pytest_pveha.terms.digests import showing
 from pytest_pveha.terms.finding import Code, Finding, define
 from pytest_pveha.terms.requests import GUESTS, NODE, POOL, RESOURCES
+from pytest_pveha.terms.who_changed import SLACK, Change, ChangeClues, who_did
 
 READING = 20.0
 """Seconds for one node's state, with the cluster's files."""

@@ -13,18 +13,18 @@ from typing import Final
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from pytest_pveha.clock import SECOND, Instant
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND, Instant
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.guests.agent import Agent
 from pytest_pveha.handles.guests.application import Page
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.freezes import despite_freeze
+from pytest_pveha.observe.busy_agents import despite_freeze
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.guest_systems import guest_systems
 from pytest_pveha.terms.finding import Finding, Premise, define
+from pytest_pveha.terms.guest_os import identities
 from pytest_pveha.terms.replaced_guests import is_replaced
-from pytest_pveha.terms.system import identities
 
 LOOKS = 3
 """How often a page is read at first. What differs between these answers isn't compared later."""

@@ -2,17 +2,17 @@
 
 from collections.abc import Collection, Iterable, Mapping
 
-from pytest_pveha.clock import READ
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import READ
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import Rules
 from pytest_pveha.handles.nodes import leftovers
 from pytest_pveha.observe.ceph_facts.ceph_map import read_osd_map, settled
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.terms.changes import PEOPLE, Change, ChangeClues, done_by, who_did
 from pytest_pveha.terms.configuration import UNKNOWN as UNKNOWN
 from pytest_pveha.terms.ha_defaults import NOT_SET, same_setting, without_defaults
 from pytest_pveha.terms.requests import CEPH_FLAGS, GROUP, OPTION, RESOURCE, RULE
 from pytest_pveha.terms.tasks import ChangeKind
+from pytest_pveha.terms.who_changed import PEOPLE, Change, ChangeClues, done_by, who_did
 
 NOTHING = "nothing"
 """The value of a setting that was read, and is empty."""

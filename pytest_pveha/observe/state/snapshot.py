@@ -5,8 +5,9 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
-from pytest_pveha.clock import READ, Instant
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import READ, Instant
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import as_of, one_pass
 from pytest_pveha.handles.cluster.cluster import NOBODY, Manager
 from pytest_pveha.handles.node import BOOT_ID, Node
 from pytest_pveha.handles.nodes.units import is_active
@@ -15,10 +16,9 @@ from pytest_pveha.observe.condition import keep_trying
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration, settings
 from pytest_pveha.observe.storages import at_hand
-from pytest_pveha.passes import as_of, one_pass
-from pytest_pveha.terms.changes import PEOPLE, Change, ChangeClues, done_by, who_did
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.tasks import ChangeKind
+from pytest_pveha.terms.who_changed import PEOPLE, Change, ChangeClues, done_by, who_did
 
 RETRY_FOR = 60.0
 """Seconds for which a site that answered before is asked again."""

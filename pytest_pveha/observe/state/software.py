@@ -4,7 +4,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes import software
 from pytest_pveha.observe.observer import Observer

@@ -5,16 +5,16 @@ from contextlib import suppress
 from functools import partial
 from itertools import takewhile
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import RecentTask
 from pytest_pveha.handles.nodes import start_all
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.second_try import with_second_try
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.terms.changes import SLACK
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.tasks import BACKUP, ChangeKind, task_type
+from pytest_pveha.terms.who_changed import SLACK
 
 
 def without_ha(found: Snapshot) -> dict[str, Placement]:

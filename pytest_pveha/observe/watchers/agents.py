@@ -6,13 +6,13 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, SiteError
+from pytest_pveha.base.passes import awaiting_answers
 from pytest_pveha.handles.guests.agent import THAW_POLL, AgentAway, Inside
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.freezes import despite_freeze, is_explained
+from pytest_pveha.observe.busy_agents import despite_freeze, is_explained
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import awaiting_answers
 from pytest_pveha.terms.guest_id import GuestId
 
 EVERY: Final = 4

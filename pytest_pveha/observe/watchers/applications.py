@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from pytest_pveha.errors import ProtocolError, SiteError, Unreachable
+from pytest_pveha.base.errors import ProtocolError, SiteError, Unreachable
 from pytest_pveha.handles.guests.application import Client, Host, Page
 from pytest_pveha.handles.guests.guest import TcpProbe
 from pytest_pveha.observe.observer import Observer

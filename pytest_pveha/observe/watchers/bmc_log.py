@@ -7,13 +7,13 @@ entries count, and a missing one proves nothing.
 from collections.abc import Iterable
 from contextlib import suppress
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.bmc import SelEntry
 from pytest_pveha.handles.node import Node
 from pytest_pveha.logbook.kinds import Seen
-from pytest_pveha.observe.beside import ask_beside
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.slow_devices import ask_beside
 from pytest_pveha.observe.watchers.polling import EVERY
 
 WITHIN = 20.0

@@ -11,8 +11,9 @@ from functools import partial
 from itertools import batched
 from typing import Final
 
-from pytest_pveha.clock import SECOND, Deadline, Task
-from pytest_pveha.errors import CantTell, NotMet, ProtocolError, SiteError
+from pytest_pveha.base.clock import SECOND, Deadline, Task
+from pytest_pveha.base.errors import CantTell, NotMet, ProtocolError, SiteError
+from pytest_pveha.base.passes import AT_ONCE
 from pytest_pveha.handles.guests.canary import PART, Canary, ProgramFailed, WriterStatus, parse
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.logbook.kinds import LedgerAnswer, LedgerSilent, LedgerStart
@@ -20,7 +21,6 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, together, wrong, 
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.durable_writes import DurableWrites
-from pytest_pveha.passes import AT_ONCE
 from pytest_pveha.terms.finding import define
 
 CALM: Final = 60

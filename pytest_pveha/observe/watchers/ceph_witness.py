@@ -3,8 +3,8 @@
 Each change is a ``seen`` line. The journal also has when Ceph could be asked: a time without answers proves nothing.
 """
 
-from pytest_pveha.clock import SECOND, Instant
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND, Instant
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.maps import OsdMap
 from pytest_pveha.handles.ceph.status import CephStatus, serves, whole

@@ -4,16 +4,16 @@ import re
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import RecentTask
 from pytest_pveha.handles.node import Node
 from pytest_pveha.logbook.kinds import TaskRecord, TasksLine
 from pytest_pveha.observe.observer import Observer, View
-from pytest_pveha.observe.state.traces import as_task, read_power_offs
-from pytest_pveha.terms.changes import SHUTS_DOWN, SLACK
+from pytest_pveha.observe.state.activity_traces import as_task, read_power_offs
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.tasks import MIGRATIONS, ChangeKind, PveTask, starts_or_moves, task_type
+from pytest_pveha.terms.who_changed import SHUTS_DOWN, SLACK
 
 EVERY = 60
 """Seconds between two readings. A node lists only 25 tasks (pve-common, RESTEnvironment.pm, active_workers)."""

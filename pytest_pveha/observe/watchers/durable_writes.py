@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.handles.guests.canary import CENTI, Write, WriterStatus, parse
 from pytest_pveha.logbook.kinds import LedgerCheck, LedgerRead
 

@@ -3,8 +3,8 @@
 import re
 from contextlib import suppress
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe.audits import Scene
 from pytest_pveha.terms.guest_id import GuestId

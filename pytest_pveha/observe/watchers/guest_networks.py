@@ -4,8 +4,9 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from pytest_pveha.clock import SECOND, Task
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND, Task
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import in_parallel, one_pass
 from pytest_pveha.handles.guests.application import Host
 from pytest_pveha.handles.network import pings
 from pytest_pveha.handles.network.pings import Ping
@@ -14,7 +15,6 @@ from pytest_pveha.logbook.kinds import GuestNetworkLine
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.sampler import PortTarget, asked_once
 from pytest_pveha.observe.watchers.streaks import Streaks
-from pytest_pveha.passes import in_parallel, one_pass
 
 NETWORK: Final = GuestNetworkLine.KIND
 HERE: Final = ""

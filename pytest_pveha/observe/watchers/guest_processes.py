@@ -5,8 +5,8 @@ A task of its own asks the nodes, so that no wait of the test takes longer.
 
 from typing import NamedTuple
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError, Unreachable
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError, Unreachable
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node, Processes
 from pytest_pveha.logbook.kinds import Seen

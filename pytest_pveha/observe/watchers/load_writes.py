@@ -4,8 +4,8 @@ from collections import Counter
 from contextlib import suppress
 from typing import Self
 
-from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import EvidenceError, SiteError
+from pytest_pveha.base.clock import READ, SECOND
+from pytest_pveha.base.errors import EvidenceError, SiteError
 from pytest_pveha.handles.ceph.scratch_image import ScratchImage
 from pytest_pveha.handles.node import Node
 from pytest_pveha.logbook import latency

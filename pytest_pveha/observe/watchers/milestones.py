@@ -2,8 +2,8 @@
 
 from collections.abc import Collection
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe.observer import Observer
 

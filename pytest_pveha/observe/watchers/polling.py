@@ -3,13 +3,13 @@
 import threading
 from collections.abc import Callable
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.streaks import Streaks
-from pytest_pveha.terms.watching import OVERDUE
+from pytest_pveha.terms.poll_intervals import OVERDUE
 
 EVERY = 2 * SECOND
 """Nanoseconds between two questions to one node."""

@@ -14,7 +14,7 @@ from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
-from pytest_pveha.clock import SECOND, Clock, Task
+from pytest_pveha.base.clock import SECOND, Clock, Task
 from pytest_pveha.handles.network.port_probe import OURS, knock, learn
 from pytest_pveha.logbook.journal import Write
 from pytest_pveha.logbook.kinds import Took, WatchLine

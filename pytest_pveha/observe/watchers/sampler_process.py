@@ -15,11 +15,11 @@ from collections.abc import Mapping
 from dataclasses import asdict
 from typing import Any, NamedTuple
 
-from pytest_pveha.clock import SECOND, Clock, LiveClock
+from pytest_pveha.base.clock import SECOND, Clock, LiveClock
+from pytest_pveha.base.site_commands import without_secrets
 from pytest_pveha.logbook.journal import Write
 from pytest_pveha.logbook.kinds import Note
 from pytest_pveha.observe.watchers.sampler import FAST, SLOW, PortTarget, Sampler
-from pytest_pveha.site_commands import without_secrets
 
 FIRST = -10
 """The child's priority (setpriority(2))."""

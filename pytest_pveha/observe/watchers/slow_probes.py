@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Protocol
 
-from pytest_pveha.clock import SECOND, Task
+from pytest_pveha.base.clock import SECOND, Task
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.agents import AgentProbe, ProcessProbe, locate

@@ -4,8 +4,8 @@ import math
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 
-from pytest_pveha.clock import READ, Deadline
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import READ, Deadline
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storage import multipath, timed_reads
 from pytest_pveha.handles.storage.storage_server import Served

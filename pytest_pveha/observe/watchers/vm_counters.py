@@ -9,8 +9,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.guests.vm_counts import Counts
 from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe.observer import Observer, note_unobserved

@@ -7,8 +7,8 @@ watchdog-mux gives a client up after 60 s without a feed. Since pve-ha-manager 5
 import re
 from contextlib import suppress
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.node import ClockOffset, JournalLine, Node
 from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe.observer import Observer

@@ -5,8 +5,8 @@ What the cluster says of a node may be wrong. A cut leaves SSH alone, so that th
 
 from contextlib import suppress
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import PROCESSES, Node, Processes

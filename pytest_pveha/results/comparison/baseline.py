@@ -5,9 +5,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
+from pytest_pveha.base.whole_files import write_whole
 from pytest_pveha.results.history.entry import HistoryEntry
-from pytest_pveha.whole_files import write_whole
 
 NONE: Final = "none"
 LAST_ACCEPTED: Final = "last-accepted"

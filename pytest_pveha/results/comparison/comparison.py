@@ -13,7 +13,7 @@ from pytest_pveha.results.comparison.noise import ROUNDS, Compared, compare
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.samples import Sample
 from pytest_pveha.results.report.key_figures import figures
-from pytest_pveha.results.report.values import read_verdict
+from pytest_pveha.results.report.verdict_values import read_verdict
 from pytest_pveha.terms.replaced_guests import is_replaced
 
 _RUNS: Final = 10

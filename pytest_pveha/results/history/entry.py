@@ -6,17 +6,17 @@ from dataclasses import field, replace
 from itertools import chain
 from typing import Any
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.judge import recovery_times
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.proofs import Proof, proofs, provable
 from pytest_pveha.judge.records import RunFacts, TestFacts
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.tested_nodes import node_verdicts
 from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.json_models import Shape, model
 from pytest_pveha.logbook.kinds import EventLine, FaultPlan, Note, PlanLine, RecoveryTimes, TestClose, TestOpen, Trial
-from pytest_pveha.logbook.shape import Shape, model
 from pytest_pveha.results.history.samples import GUEST_START, Sample, samples
 from pytest_pveha.results.history.software import software_of
 from pytest_pveha.terms.finding import Finding

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from pytest_pveha.errors import EvidenceError
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.base.errors import EvidenceError
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.own_measures import lacking
 from pytest_pveha.judge.records import RunFacts
 from pytest_pveha.judge.stored_verdict import Verdict

@@ -1,10 +1,10 @@
-"""One look at a site, as a value. ``run/present.py`` takes it, and the rules of the acceptance read it."""
+"""One look at a site, as a value. ``run/read_present_site.py`` takes it, and the rules of the acceptance read it."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Any, Final
 
-from pytest_pveha.judge import recorded
+from pytest_pveha.judge import recorded_findings
 from pytest_pveha.logbook import upgrade
 from pytest_pveha.logbook.kinds import GateCheck, GuestOutlook, TakeoverTurn
 from pytest_pveha.terms.finding import Finding
@@ -41,9 +41,9 @@ class CheckAnswer:
 
     @classmethod
     def of(cls, row: GateCheck) -> CheckAnswer:
-        if row.answer == recorded.NOT_THERE or any(finding.code == WAIVED.name for finding in row.findings):
+        if row.answer == recorded_findings.NOT_THERE or any(finding.code == WAIVED.name for finding in row.findings):
             return cls(row.id)
-        return cls(row.id, tuple(recorded.of_check(row)), row.answer in ("yes", "no"), row.blocks, row.saw)
+        return cls(row.id, tuple(recorded_findings.of_check(row)), row.answer in ("yes", "no"), row.blocks, row.saw)
 
     @classmethod
     def from_json(cls, row: Mapping[str, Any]) -> CheckAnswer:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from pytest_pveha.errors import EvidenceError
+from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.logbook.evidence.manifest import INCIDENTS, RECORDS, RENDERED
 from pytest_pveha.logbook.later_heals import HEALS
 from pytest_pveha.results.history.entry import HistoryEntry

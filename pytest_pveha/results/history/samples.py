@@ -7,13 +7,13 @@ import statistics
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.deaths import death_of
-from pytest_pveha.judge.incident import begin_of
 from pytest_pveha.judge.measures.durations import recovery
 from pytest_pveha.judge.phases import first_start, phases
 from pytest_pveha.judge.records import SECOND, RunFacts, TestFacts
 from pytest_pveha.judge.stored_tests import JudgedTest
+from pytest_pveha.judge.tested_fault import begin_of
 from pytest_pveha.judge.watched_update import reboots
 from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import Seen, TasksLine

@@ -14,13 +14,13 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
+from pytest_pveha.base.whole_files import write_whole
 from pytest_pveha.logbook.evidence.manifest import RECORDS
 from pytest_pveha.results.overview.site import RunSummary, SiteStatus
 from pytest_pveha.results.report.badges import WORST_FIRST, Badge, of_run, worst
 from pytest_pveha.results.report.html import STYLE, style, templates
 from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.counts import counted
-from pytest_pveha.whole_files import write_whole
 
 INDEX: Final = "index.html"
 _ROW: Final = ".overview.json"

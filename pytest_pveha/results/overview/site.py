@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Any, ClassVar
 
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.inventory.people import QUARTER
+from pytest_pveha.inventory.responsibility import QUARTER
 from pytest_pveha.logbook import upgrade
 from pytest_pveha.results.report.badges import Badge, of_run
 from pytest_pveha.terms import words

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from pytest_pveha.judge.stored_tests import JudgedTest
-from pytest_pveha.results.report import results
+from pytest_pveha.results.report import result_texts
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import State
 
@@ -20,11 +20,11 @@ class Badge:
 
 
 _RESULTS: Final = (
-    Badge(results.FAILED, "✗", "rejected"),
-    Badge(results.UNCLEAR, "?", "inconclusive"),
-    Badge(results.OPEN, "–", "not-proven"),
-    Badge(results.PROVEN, "✓", "accepted"),
-    Badge(results.NO_RESULT, "·", "other"),
+    Badge(result_texts.FAILED, "✗", "rejected"),
+    Badge(result_texts.UNCLEAR, "?", "inconclusive"),
+    Badge(result_texts.OPEN, "–", "not-proven"),
+    Badge(result_texts.PROVEN, "✓", "accepted"),
+    Badge(result_texts.NO_RESULT, "·", "other"),
 )
 WORST_FIRST: Final = tuple(result.css for result in _RESULTS)
 """The CSS classes of results."""
@@ -40,28 +40,28 @@ _ANSWERS: Final = {
     "accepted": ("accepted", "met"),
     "rejected": ("rejected", "not met"),
     "not proven": ("not proven", "not measured"),
-    "not_there": ("not applicable", results.NO_RESULT),
-    "not applicable": ("not applicable", results.NO_RESULT),
+    "not_there": ("not applicable", result_texts.NO_RESULT),
+    "not applicable": ("not applicable", result_texts.NO_RESULT),
 }
 
 
 def badge(result: str) -> Badge:
     """Return the badge of a stored verdict, or of a word for a result."""
-    if result == results.PASSED:
-        return replace(badge(results.PROVEN), text=result)
-    if result in (State.EXCEPTED, State.UNPROVABLE, results.for_a_test(results.OPEN)):
-        return replace(badge(results.OPEN), text=result)
-    return next(known for known in _RESULTS if known.text == results.word(result))
+    if result == result_texts.PASSED:
+        return replace(badge(result_texts.PROVEN), text=result)
+    if result in (State.EXCEPTED, State.UNPROVABLE, result_texts.for_a_test(result_texts.OPEN)):
+        return replace(badge(result_texts.OPEN), text=result)
+    return next(known for known in _RESULTS if known.text == result_texts.word(result))
 
 
 def for_a_test(result: str) -> Badge:
     """Return the badge for a test. It says that the test has passed, and not that it is proven."""
     found = badge(result)
-    return replace(found, text=results.for_a_test(found.text))
+    return replace(found, text=result_texts.for_a_test(found.text))
 
 
 def of_test(test: JudgedTest) -> Badge:
-    return for_a_test(results.word_of_test(test))
+    return for_a_test(result_texts.word_of_test(test))
 
 
 def of_run(verdict: str) -> Badge:
@@ -74,7 +74,7 @@ def answer(said: str) -> Badge:
     """Return the badge of a check's or an expectation's answer, or of one measurement's verdict."""
     if said == "warning":
         return WARNING
-    verdict, text = _ANSWERS.get(said, ("inconclusive", results.UNCLEAR))
+    verdict, text = _ANSWERS.get(said, ("inconclusive", result_texts.UNCLEAR))
     return replace(badge(verdict), text=text)
 
 

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from pytest_pveha.results.report import compared, results
+from pytest_pveha.results.report import comparison_text, result_texts
 from pytest_pveha.results.report.key_figures import KeyFigure, key_figures
 from pytest_pveha.results.report.stored_run import ComparedFigure, StoredComparison, StoredRun
 from pytest_pveha.terms import words
@@ -37,7 +37,7 @@ class BeforeAndAfter:
 def before_and_after(run: StoredRun) -> BeforeAndAfter | None:
     """Return the comparison for page one; None unless an update, a slower figure or a failure calls for it."""
     comparison = run.environment.comparison
-    since = compared.since(comparison, run.verdict.verdict)
+    since = comparison_text.since(comparison, run.verdict.verdict)
     if comparison is None or since is None:
         return None
     is_updated = _is_updated(comparison) and not run.verdict.is_watched
@@ -72,11 +72,11 @@ def _main_rows(comparison: StoredComparison) -> list[ComparedFigure]:
 
 def _row(row: ComparedFigure) -> ChangedFigure:
     """Return one compared figure in page one's words. It is marked as worse even if only one event was worse."""
-    word = compared.word(row)
+    word = comparison_text.word(row)
     return ChangedFigure(
-        name=words.capital(results.measure_name(row.of)),
-        before=compared.value(row.before, row.unit),
-        now=compared.value(row.now, row.unit),
+        name=words.capital(result_texts.measure_name(row.of)),
+        before=comparison_text.value(row.before, row.unit),
+        now=comparison_text.value(row.now, row.unit),
         result=_RESULTS.get(word, word),
         is_worse=row.state in ("worse", "watch"),
     )

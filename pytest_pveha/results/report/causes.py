@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from pytest_pveha.judge import naming
+from pytest_pveha.judge import display_names
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.terms import words
@@ -29,7 +29,7 @@ class GuestNames:
     def sentence(self, text: str) -> str:
         """Return the text as a sentence with names instead of ids."""
         named = {**self.guests, **dict.fromkeys(self.test_guests, _TEST_GUEST)}
-        text = _TEST_ID.sub(lambda found: f"“{naming.name(found[0])}”", text)
+        text = _TEST_ID.sub(lambda found: f"“{display_names.name(found[0])}”", text)
         text = words.named(words.capital(text), named, with_ids=False)
         return text and words.sentence(words.capital(text) if text.startswith(_TEST_GUEST) else text)
 
@@ -58,7 +58,7 @@ class VerdictReason:
         """What comes before the sentence: ``Power cut (and 2 more): ``. Empty if it concerns the whole run."""
         if not self.entries:
             return ""
-        first = words.capital(naming.name(self.entries[0]))
+        first = words.capital(display_names.name(self.entries[0]))
         return f"{first} (and {len(self.entries) - 1} more): " if len(self.entries) > 1 else f"{first}: "
 
 
@@ -126,7 +126,7 @@ def _cause(group: Sequence[_Found], names: GuestNames) -> VerdictReason:
 def classic_first(entry: str) -> int:
     """Return a sort key that puts the classic tests first, in their order."""
     names = [classic.name for classic in CLASSICS]
-    name = naming.name(entry)
+    name = display_names.name(entry)
     return names.index(name) if name in names else len(names)
 
 

@@ -8,7 +8,7 @@ from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED, UNSEEN
 from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.logbook.kinds import RecoveryTimes, Services, Timed
-from pytest_pveha.results.report import results
+from pytest_pveha.results.report import result_texts
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.terms import words
 from pytest_pveha.terms.come_back import ONLY_AGENT, may_lack_memory
@@ -30,13 +30,13 @@ _WORST_FIRST: Final = (
     Outcome.ACCEPTED,
 )
 _RESULTS: Final = (
-    results.FAILED,
-    results.UNCLEAR,
-    results.OPEN,
+    result_texts.FAILED,
+    result_texts.UNCLEAR,
+    result_texts.OPEN,
     State.UNPROVABLE,
-    results.EXCEPTED,
-    results.NO_RESULT,
-    results.PROVEN,
+    result_texts.EXCEPTED,
+    result_texts.NO_RESULT,
+    result_texts.PROVEN,
 )
 _LATE: Final = {InTime.NO: "Its RTO would be missed.", InTime.MAYBE: "Its RTO may be missed."}
 _BOOTS: Final = {
@@ -66,7 +66,7 @@ class ComeBackRow(NamedTuple):
     @property
     def is_fine(self) -> bool:
         """Whether it is proven without any remark."""
-        return self.result == results.PROVEN
+        return self.result == result_texts.PROVEN
 
 
 def rows(
@@ -117,15 +117,15 @@ def section(run: StoredRun, known: Mapping[str, str], needs: Iterable[Acceptance
 def word(guest: GuestRecovery) -> str:
     """Return the guest's result. One that was timed only up to its agent is proven, and its row names that limit."""
     only_agent = guest.outcome is Outcome.IN_PART and UNSEEN not in guest.shown.values()
-    return results.PROVEN if only_agent and not guest.missing_memory else results.word(guest.outcome)
+    return result_texts.PROVEN if only_agent and not guest.missing_memory else result_texts.word(guest.outcome)
 
 
 def _row(guest: GuestRecovery, result_word: str) -> ComeBackRow:
     """Return a guest's row. ``result_word`` is its result, which may rest on earlier runs too."""
     if not guest.outlook.ha:
         why = "It isn't under HA, so it stays down with its node."
-        return ComeBackRow(guest.sid, f"{results.NO_RESULT}\n{why}", nodes="none")
-    needs_earlier_runs = result_word == results.PROVEN and word(guest) != results.PROVEN
+        return ComeBackRow(guest.sid, f"{result_texts.NO_RESULT}\n{why}", nodes="none")
+    needs_earlier_runs = result_word == result_texts.PROVEN and word(guest) != result_texts.PROVEN
     reasons = ["Earlier runs have proven the rest."] if needs_earlier_runs else _reasons(guest)
     result = "\n".join([result_word, *dict.fromkeys(reasons)])
     nodes = " or ".join(guest.outlook.nodes) or "none"

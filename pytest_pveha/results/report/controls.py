@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from pytest_pveha.results.report.badges import badge
-from pytest_pveha.results.report.results import word
+from pytest_pveha.results.report.result_texts import word
 from pytest_pveha.results.report.stored_run import RecordedScenario
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from pytest_pveha.judge import naming
+from pytest_pveha.judge import display_names
 from pytest_pveha.judge.stored_verdict import GuestStops, Outage, Stall, StopCounts, Verdict
 from pytest_pveha.terms import durations, words
 
@@ -140,7 +140,7 @@ def _outage_row(outage: Outage, names: Mapping[str, str]) -> dict[str, str]:
         "began": words.moment(outage.began),
         "lasted": lasted(outage),
         "cause": "emptying a node" if outage.cause == "evacuation" else outage.cause,
-        "test": naming.with_target(outage.test),
+        "test": display_names.with_target(outage.test),
         "seen": _SEEN_BY.get(outage.observed, outage.observed),
     }
 

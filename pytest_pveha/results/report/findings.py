@@ -9,7 +9,7 @@ from typing import Final
 from pytest_pveha.judge.endings import HEAL
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import Verdict
-from pytest_pveha.results.report import results
+from pytest_pveha.results.report import result_texts
 from pytest_pveha.results.report.badges import WARNING, Badge, badge
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.warnings import warnings
@@ -112,7 +112,7 @@ def _of_tests(run: StoredRun, cause: Finding, tests: Sequence[JudgedTest], owner
     """Return one problem for the tests that share this cause. A waiver brings its own owner and date."""
     verdict = cause.verdict
     names = run.environment.guests
-    result = badge(results.UNCLEAR if all(test.without_fault for test in tests) else verdict)
+    result = badge(result_texts.UNCLEAR if all(test.without_fault for test in tests) else verdict)
     label = result.text.capitalize()
     observation = words.named(tests[0].reason, names)
     if cause.code == WAIVED.name:

@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
-from pytest_pveha.judge import naming
+from pytest_pveha.judge import display_names
 from pytest_pveha.judge.outages import OUTAGE_MEASURES
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import SiteAtEnd, Verdict
@@ -27,21 +27,21 @@ from pytest_pveha.logbook.kinds import RecordedApproval
 from pytest_pveha.results.report import (
     alerts,
     come_back,
-    compared,
+    comparison_text,
     controls,
     downtime,
     restores,
-    results,
+    result_texts,
     scenarios,
     scope,
     stalls,
 )
 from pytest_pveha.results.report.badges import WARNING, answer, badge, for_a_test, of_test
 from pytest_pveha.results.report.findings import findings
-from pytest_pveha.results.report.first_screen import bar, failover
-from pytest_pveha.results.report.gaps import gaps
 from pytest_pveha.results.report.glossary import GLOSSARY
 from pytest_pveha.results.report.key_figures import key_figures
+from pytest_pveha.results.report.not_attempted import gaps
+from pytest_pveha.results.report.page_one_svg import bar, failover
 from pytest_pveha.results.report.single_test import details, has_details
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import COVERS, NEXT, NOTHING_NEXT, summarise
@@ -130,11 +130,11 @@ class _Page:
             "watched": verdict.is_watched,
             "moves": steps(verdict, self._names),
             "key_figures": key_figures(run),
-            "since": compared.since(environment.comparison, verdict.verdict),
+            "since": comparison_text.since(environment.comparison, verdict.verdict),
             "gaps": gaps(verdict),
             "guest_changes": verdict.guest_changes,
             "updated_nodes": updated_nodes(verdict),
-            "compared": compared.table(environment.comparison),
+            "compared": comparison_text.table(environment.comparison),
             "simulated": verdict.simulated,
             "site": verdict.site or "unknown cluster",
             "run": verdict.run,
@@ -210,7 +210,7 @@ class _Page:
             if item.id not in listed_ids and item.code not in UNASKED:
                 kind = "test" if "::" in item.id else "result"
                 by_reason.setdefault(_Untested("not proven", item.reason, kind), []).append(
-                    results.measure_name(item.id)
+                    result_texts.measure_name(item.id)
                 )
         rows = []
         for why in sorted(by_reason, key=lambda why: why.verdict != "not proven"):
@@ -300,7 +300,7 @@ def _left(left: SiteAtEnd) -> dict[str, Any]:
 
 def _listed(test: JudgedTest, anchors: Mapping[str, str]) -> dict[str, Any]:
     """Return a test for a list that links to its details."""
-    role = naming.target(test.id)
+    role = display_names.target(test.id)
     anchor = anchors.get(test.id, "")
     return {"badge": of_test(test), "title": test.heading, "role": role, "anchor": anchor}
 

@@ -7,8 +7,8 @@ from xml.etree import ElementTree
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import Unproven, Verdict
 from pytest_pveha.judge.updated_versions import NODES_LEFT
-from pytest_pveha.results.report import results
-from pytest_pveha.results.report.values import read_test
+from pytest_pveha.results.report import result_texts
+from pytest_pveha.results.report.verdict_values import read_test
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Completeness, State
 from pytest_pveha.terms.updates import HARMFUL, PROVEN, STATES, UNPROVEN
@@ -41,7 +41,7 @@ def properties(test: JudgedTest, *, simulated: bool) -> list[tuple[str, str]]:
         values.append((f"pveha.{claim.measure}.{claim.subject}", f"{statement}: {claim.verdict}"))
     for finding in test.findings:
         values.append((f"pveha.{finding.level}.{finding.code}", finding.text))
-    result = results.of_test(test)
+    result = result_texts.of_test(test)
     values += [(RESULT, result.word), (MEASURED, result.figure), (NOTE, result.note)]
     return [(name, value) for name, value in values if value]
 
@@ -104,7 +104,7 @@ def of_crashed_run(verdict: Verdict) -> bytes:
 
 
 def _has_failed(verdict: str) -> bool:
-    return results.word(verdict) == results.FAILED
+    return result_texts.word(verdict) == result_texts.FAILED
 
 
 def _needs_entry(test: JudgedTest) -> bool:

@@ -9,10 +9,10 @@ from pytest_pveha.judge.classic import NOT_TESTED
 from pytest_pveha.judge.rules import RULES
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.judge.stored_verdict import Verdict
-from pytest_pveha.results.report import results
-from pytest_pveha.results.report.compared import day
+from pytest_pveha.results.report import result_texts
+from pytest_pveha.results.report.comparison_text import day
 from pytest_pveha.results.report.stored_run import Baseline, StoredComparison, StoredRun
-from pytest_pveha.results.report.values import worst_claims
+from pytest_pveha.results.report.verdict_values import worst_claims
 from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.pytest_ids import target_of
 from pytest_pveha.terms.updates import UPDATE
@@ -141,7 +141,7 @@ def _slowest(name: str, measure: str, tests: Sequence[JudgedTest], names: Mappin
         return KeyFigure(name, NOT_TESTED, "not measured", about="no test of this run measured it")
     ((worst, count),) = worst_claims(claims)
     verdict = worst.verdict
-    about = results.subject_name(worst, names)
+    about = result_texts.subject_name(worst, names)
     if count > 1:
         about += f", the worst of {count}"
     if worst.observed:

@@ -6,8 +6,8 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 from pytest_pveha.judge.records import strings
-from pytest_pveha.results.report import results, terminal
-from pytest_pveha.results.report.one_screen import COLUMNS, height
+from pytest_pveha.results.report import result_texts, terminal
+from pytest_pveha.results.report.plan_screen import COLUMNS, height
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import Summary, summarise
 from pytest_pveha.results.report.terminal import Styled
@@ -105,24 +105,24 @@ def nights_left(run: StoredRun) -> list[Part]:
 
 def measured(summary: Summary) -> Iterator[Part]:
     """Yield a row for each classic test, what that covers, and what it has cost production."""
-    width = max((len(results.for_a_test(row.word)) for row in summary.results), default=0)
+    width = max((len(result_texts.for_a_test(row.word)) for row in summary.results), default=0)
     lines = [Styled(_result(row, width), terminal.colour(row.word)) for row in summary.results]
     yield Part(Need.RESULTS, lines)
-    unproven = [row for row in summary.results if row.note and row.word != results.PROVEN]
+    unproven = [row for row in summary.results if row.note and row.word != result_texts.PROVEN]
     yield from each(Need.CONTEXT, [f"{row.name}: {row.note}" for row in unproven])
     for fact in summary.scope:
         need = Need.RESULTS if fact.is_about_production else Need.CONTEXT
         yield Part(need, [Styled(words.joined(f"{fact.label}: {fact.value}.", fact.note))])
 
 
-def _result(row: results.ResultRow, width: int) -> str:
+def _result(row: result_texts.ResultRow, width: int) -> str:
     """Return a result's line. A passed test omits its objective if that would need a second row."""
-    start = f"{results.for_a_test(row.word):<{width}}  {row.name}"
-    if row.note == results.BY_EARLIER_RUN:
+    start = f"{result_texts.for_a_test(row.word):<{width}}  {row.name}"
+    if row.note == result_texts.BY_EARLIER_RUN:
         return f"{start}: by an earlier run"
     if not row.measured:
         return start
-    if row.word == results.PROVEN and len(f"{start}: {row.figure}") > COLUMNS:
+    if row.word == result_texts.PROVEN and len(f"{start}: {row.figure}") > COLUMNS:
         return f"{start}: {row.measured}"
     return f"{start}: {row.figure}"
 

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from pytest_pveha.results.report.before_and_after import BeforeAndAfter
-from pytest_pveha.results.report.results import for_a_test
+from pytest_pveha.results.report.result_texts import for_a_test
 from pytest_pveha.results.report.summary import COVERS, NEXT, NOTHING_NEXT, Summary
 from pytest_pveha.terms import words
 

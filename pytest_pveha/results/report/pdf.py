@@ -5,7 +5,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha.errors import EvidenceError, UsageError
+from pytest_pveha.base.errors import EvidenceError, UsageError
 from pytest_pveha.terms.packages import extra_advice
 
 _BASE = "file:///report/"

@@ -8,7 +8,7 @@ from itertools import chain, groupby
 from typing import Protocol
 
 from pytest_pveha.judge.stand_ins import is_own
-from pytest_pveha.results.report.one_screen import COLUMNS, DIALOGUE, Cut, fitted
+from pytest_pveha.results.report.plan_screen import COLUMNS, DIALOGUE, Cut, fitted
 from pytest_pveha.results.report.price import production_lines, staging_lines
 from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.terms.counts import counted

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from math import ceil
 from typing import Final
 
-from pytest_pveha.results.report.one_screen import COLUMNS, Cut, with_short_lists
+from pytest_pveha.results.report.plan_screen import COLUMNS, Cut, with_short_lists
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.fault_kinds import KINDS

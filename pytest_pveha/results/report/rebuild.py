@@ -9,7 +9,7 @@ from pytest_pveha.judge.measures.rebuilds import BEFORE, DEGRADED, REBUILDING
 from pytest_pveha.judge.rebuild_timeline import RebuildTimeline
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.logbook.kinds import LoadLine
-from pytest_pveha.results.report import results, svg
+from pytest_pveha.results.report import result_texts, svg
 from pytest_pveha.terms import durations, figures, words
 
 _PHASES: Final = {BEFORE: "Before the fault", DEGRADED: "OSD down, not yet out", REBUILDING: "During the rebuild"}
@@ -47,7 +47,7 @@ def section(anchor: str, test: JudgedTest, rebuild: RebuildTimeline) -> dict[str
         if claim is None:
             continue
         if claim.unit == "s":  # these are the rebuild's times; the other claims are about the load
-            name = f"{results.measure_name(measure).capitalize()} of {subject}"
+            name = f"{result_texts.measure_name(measure).capitalize()} of {subject}"
             times.append({"name": name, "figure": claim.figure, "remark": words.clean(remark)})
         elif claim.low is None:
             unmeasured.append(remark)

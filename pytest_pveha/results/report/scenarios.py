@@ -12,11 +12,11 @@ from typing import Final
 
 from markupsafe import Markup
 
-from pytest_pveha.judge import naming
+from pytest_pveha.judge import display_names
 from pytest_pveha.judge.slow_phase import only_late
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.judge.timeline import ChartedFault, TestTimeline
-from pytest_pveha.results.report import margins, results, svg
+from pytest_pveha.results.report import margins, result_texts, svg
 from pytest_pveha.results.report.badges import WORST_FIRST, Badge, of_test, worst
 from pytest_pveha.terms import words
 from pytest_pveha.terms.grouping import grouped
@@ -149,7 +149,7 @@ def _scenario(tests: Sequence[JudgedTest], runs: tuple[TestRow, ...]) -> Scenari
         where=_some(sorted({run.where for run in runs}, key=_natural)),
         verdict=worst(run.verdict for run in runs),
         margin=runs[0].margin,
-        counts=results.counted(map(results.word_of_test, tests)),
+        counts=result_texts.counted(map(result_texts.word_of_test, tests)),
         runs=runs,
         hidden=len(tests) - len(runs),
     )
@@ -178,7 +178,7 @@ def _run(
         anchor=anchors.get(test.id, ""),
         what=_some(dict.fromkeys(each.fault.replace("-", " ") for each in broken)) or "nothing",
         where=_where(broken, names),
-        role=naming.target(test.id),
+        role=display_names.target(test.id),
         verdict=verdict,
         margin=_margin(_shown_claim(test), names),
         css=" ".join(css),
@@ -190,18 +190,18 @@ def _run(
 def _shown_claim(test: JudgedTest) -> Claim | None:
     """Return the test's main figure, as page one has it. A test without one shows what failed, or nearly did."""
     figures = [claim for claim in test.claims if claim.op != "none"]  # "1, none" tells nobody anything
-    return results.main_claim(test) or margins.tightest(figures)
+    return result_texts.main_claim(test) or margins.tightest(figures)
 
 
 def _note(test: JudgedTest) -> str:
     """Return what the row's verdict and figure don't say: the whole downtime, a caveat or a warning."""
     if only_late(test.findings):
         return _ONLY_LATE
-    result = results.of_test(test)
+    result = result_texts.of_test(test)
     downtime = f"Guests were {result.measured}." if result.measured and result.claim is None else ""
     warned = "With a warning." if test.is_accepted and test.findings else ""
-    unread = results.FILES_UNREAD if results.has_unread_files(test) else ""
-    return words.joined(downtime, unread, results.caveat(test) or warned)
+    unread = result_texts.FILES_UNREAD if result_texts.has_unread_files(test) else ""
+    return words.joined(downtime, unread, result_texts.caveat(test) or warned)
 
 
 def _margin(claim: Claim | None, names: Mapping[str, str]) -> Margin | None:
@@ -212,9 +212,9 @@ def _margin(claim: Claim | None, names: Mapping[str, str]) -> Margin | None:
     if margins.used(claim) is not None and claim.low is not None and claim.objective is not None:
         origin = margins.origin(claim)
         drawing = svg.margin(claim.value, claim.low, claim.high, claim.objective, claim.verdict, origin=origin)
-    about = results.measure_name(claim.measure)
+    about = result_texts.measure_name(claim.measure)
     if claim.subject != "cluster":
-        about += f" of {results.subject_name(claim, names)}"
+        about += f" of {result_texts.subject_name(claim, names)}"
     return Margin(drawing, claim.figure, claim.objective_text, about)
 
 

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.stored_verdict import GuestStops, Outage, Stall, Verdict
-from pytest_pveha.results.report import come_back, downtime, results, stalls
+from pytest_pveha.results.report import come_back, downtime, result_texts, stalls
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
@@ -18,7 +18,7 @@ NODES: Final = "Nodes tested"
 
 _GUESTS: Final = "Guests proven to return"
 _PRODUCTION: Final = "Production"
-_STATES: Final = {results.PROVEN: State.PROVEN, results.FAILED: State.FAILED}
+_STATES: Final = {result_texts.PROVEN: State.PROVEN, result_texts.FAILED: State.FAILED}
 _SEVERAL: Final = "A classic test may consist of several, and each counts once for each node or guest."
 _FORECAST: Final = "This is calculated from each guest's own boot."
 _EARLIER_RUNS: Final = "The numbers of nodes and guests include earlier runs."
@@ -75,7 +75,7 @@ def facts(
         nodes_of_run: on a run's page, the nodes that this run itself has tested.
     """
     if tests:
-        yield Fact("Tests", results.counted(tests), _SEVERAL if 1 < classics < len(tests) else "")
+        yield Fact("Tests", result_texts.counted(tests), _SEVERAL if 1 < classics < len(tests) else "")
     if nodes := [need for need in needs if need.kind is Kind.NODE]:
         tested = [node for node in nodes if node.state in (State.PROVEN, State.FAILED)]
         has_earlier = nodes_of_run is not None and any(node.id not in nodes_of_run for node in tested)
@@ -103,8 +103,8 @@ def requirements(run: StoredRun) -> Sequence[AcceptanceCriterion]:
     if run.completeness:
         return run.completeness.requirements
     needs = []
-    nodes = {node: results.word(verdict) for node, verdict in run.verdict.nodes.items()}
-    if set(nodes.values()) != {results.OPEN}:  # a run that tested no node lists none
+    nodes = {node: result_texts.word(verdict) for node, verdict in run.verdict.nodes.items()}
+    if set(nodes.values()) != {result_texts.OPEN}:  # a run that tested no node lists none
         needs += [AcceptanceCriterion(Kind.NODE, node, node, _state(word)) for node, word in nodes.items()]
     for guest in run.forecasts:
         if guest.outlook.ha:

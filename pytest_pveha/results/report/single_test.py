@@ -8,11 +8,11 @@ from typing import Any, Final, NamedTuple
 
 from markupsafe import Markup
 
-from pytest_pveha.judge import naming
+from pytest_pveha.judge import display_names
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest, Phase
 from pytest_pveha.judge.timeline import ProbeTimeline, TestTimeline
-from pytest_pveha.results.report import badges, forecasts, margins, rebuild, results, svg
-from pytest_pveha.results.report.paths import matrix
+from pytest_pveha.results.report import badges, forecasts, margins, rebuild, result_texts, svg
+from pytest_pveha.results.report.fence_path_table import matrix
 from pytest_pveha.results.report.timeline import AnswerGap, gaps, worst_probes
 from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.grouping import grouped
@@ -85,12 +85,14 @@ class _Test:
             "anchor": self._anchor,
             "id": test.id,
             "title": test.heading,
-            "role": naming.target(test.id),
+            "role": display_names.target(test.id),
             "verdict": badges.of_test(test),
-            "reason": f"All {len(test.claims)} claims hold. {results.caveat(test)}".strip() if accepted else reason,
+            "reason": f"All {len(test.claims)} claims hold. {result_texts.caveat(test)}".strip()
+            if accepted
+            else reason,
             "roles": words.clean(timeline.roles) if timeline else [],
             "repaired": test.repaired,
-            "means": results.means_in_words(test),
+            "means": result_texts.means_in_words(test),
             "has_fault": timeline is None or timeline.has_fault,
             "zero": self._time_origin(),
             "claims": [self._claim(claim) for claim in claims],
@@ -118,8 +120,8 @@ class _Test:
     def _claim(self, claim: Claim) -> dict[str, Any]:
         """Return the cells of one claim. A value without an objective gets a badge that says it is only reported."""
         return {
-            "measure": results.measure_name(claim.measure),
-            "subject": results.subject_name(claim, self._names),
+            "measure": result_texts.measure_name(claim.measure),
+            "subject": result_texts.subject_name(claim, self._names),
             "observed": claim.observed,
             "figure": claim.figure,
             "error": claim.error,
@@ -138,14 +140,14 @@ class _Test:
         bars = []
         described = []
         for claim in margins.worst(claims, _MOST_DRAWN):
-            name = results.subject_name(claim, self._names)
+            name = result_texts.subject_name(claim, self._names)
             result = badges.answer(claim.verdict).text
             low = claim.low or 0.0
             bars.append(
                 svg.ValueBar(name, claim.value, low, claim.high, claim.objective, claim.verdict, claim.is_minimum)
             )
             described.append(f"{name}: {claim.figure}, objective {claim.objective_text}, {result}")
-        title = f"{results.measure_name(claims[0].measure).capitalize()} against its objective"
+        title = f"{result_texts.measure_name(claims[0].measure).capitalize()} against its objective"
         drawing = svg.bars(f"{self._anchor}-claims-{number}", title, f"{'; '.join(described)}.", bars)
         return {"name": title, "drawing": drawing, "more": len(claims) - len(bars)}
 

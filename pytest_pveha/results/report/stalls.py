@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from pytest_pveha.judge import naming
+from pytest_pveha.judge import display_names
 from pytest_pveha.judge.stored_verdict import Stall
 from pytest_pveha.results.report.downtime import lasted, middle
 from pytest_pveha.terms import words
@@ -61,7 +61,7 @@ class StallRow(NamedTuple):
 def in_words(stall: Stall) -> StallRow:
     """Return the report's row for a time in which the guests' disks had to wait for Ceph."""
     return StallRow(
-        test=naming.with_target(stall.test),
+        test=display_names.with_target(stall.test),
         began=words.moment(stall.began),
         lasted=_length(stall),
         guests=_guests(stall),

@@ -6,7 +6,7 @@ from typing import Any
 
 from pytest_pveha.judge.recovery import GuestRecovery, recoveries_of
 from pytest_pveha.judge.stored_verdict import Verdict
-from pytest_pveha.logbook.shape import Shape, model
+from pytest_pveha.logbook.json_models import Shape, model
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Completeness, NextStep
 

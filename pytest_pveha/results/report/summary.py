@@ -8,26 +8,26 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from pytest_pveha.judge import endings, naming
+from pytest_pveha.judge import display_names, endings
 from pytest_pveha.judge.classic import CLASSICS, POWER_CUT, classic_of
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import Unproven, Verdict
 from pytest_pveha.judge.verdict import NOT_RUN, UNFINISHED
-from pytest_pveha.results.report import badges, come_back, power_cut, results, scope, watched_update
-from pytest_pveha.results.report.answer import Answer, KnownSite, answer
+from pytest_pveha.results.report import badges, come_back, measured_failover, result_texts, scope, watched_update
 from pytest_pveha.results.report.before_and_after import BeforeAndAfter, before_and_after
 from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
-from pytest_pveha.results.report.hand_over import HandOver
 from pytest_pveha.results.report.key_figures import key_figures
-from pytest_pveha.results.report.results import ResultRow
+from pytest_pveha.results.report.owners_question import Answer, KnownSite, answer
+from pytest_pveha.results.report.result_texts import ResultRow
 from pytest_pveha.results.report.stored_run import Environment, StoredRun
-from pytest_pveha.results.report.values import ClassicTest
+from pytest_pveha.results.report.verdict_values import ClassicTest
 from pytest_pveha.results.report.warnings import main_warnings, warnings
+from pytest_pveha.results.report.without_ha_guests import HandOver
 from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
-from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.pasteable_paths import shell_word
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.refusals import CONTINUE
@@ -79,7 +79,7 @@ class Summary:
     """The record's answers about the classic tests, or the figures of a watched update."""
     left_out: str
     """Names the classic tests that aren't among them."""
-    timeline: power_cut.LossTimeline | None
+    timeline: measured_failover.LossTimeline | None
     causes: tuple[VerdictReason, ...]
     """The main one first. Their remedies come before the steps."""
     steps: tuple[NextStep, ...]
@@ -111,7 +111,7 @@ class Summary:
     @property
     def word(self) -> str:
         """The result whose sign and colour the title has."""
-        return results.word(self.verdict)
+        return result_texts.word(self.verdict)
 
     @property
     def headline(self) -> str:
@@ -155,7 +155,7 @@ def summarise(run: StoredRun) -> Summary:
         reasons = [replace(cause, remedy="") if cause.remedy in _ONLY_GO_ON else cause for cause in reasons]
     kind = "Watched update" if verdict.is_watched else "High availability test"
     is_dirty = Outcome.of(verdict.verdict) is Outcome.DIRTY
-    tested = [node for node, result in verdict.nodes.items() if results.word(result) != results.OPEN]
+    tested = [node for node, result in verdict.nodes.items() if result_texts.word(result) != result_texts.OPEN]
     covered = scope.facts(
         test_words, len(classics), scope.requirements(run), run.forecasts, is_dirty=is_dirty, nodes_of_run=tested
     )
@@ -169,7 +169,7 @@ def summarise(run: StoredRun) -> Summary:
         scope=(*covered, *scope.production(scope.Harm.of(verdict), guests)),
         results=tuple(_watched(run) if verdict.is_watched else classics),
         left_out=_left_out_of_run(progress, classics) if progress and classics else "",
-        timeline=power_cut.timeline_of_tests(POWER_CUT.ran_among(verdict.tests), names, owners_answer),
+        timeline=measured_failover.timeline_of_tests(POWER_CUT.ran_among(verdict.tests), names, owners_answer),
         causes=tuple(reasons),
         steps=_steps(
             run, signable=verdict.is_accepted and any(classic_of(test.scenario) for test in verdict.counted_tests)
@@ -193,7 +193,7 @@ def _rows_of_record(run: StoredRun) -> list[ResultRow]:
         tests = classic.ran_among(run.verdict.tests)
         was_selected = any(classic.is_shown_by(test.scenario) for test in run.verdict.counted_tests)
         if needed and (was_selected or not all(test.is_accepted for test in tests)):
-            rows.append(results.of_requirement(needed, classic, tests))
+            rows.append(result_texts.of_requirement(needed, classic, tests))
     return rows
 
 
@@ -220,7 +220,7 @@ def _can_be_continued(steps: Sequence[NextStep]) -> bool:
 def _words_of_tests(verdict: Verdict) -> list[str]:
     if verdict.is_watched:
         return []
-    return [results.word_of_test(test) for test in verdict.counted_tests if is_test(test.id)]
+    return [result_texts.word_of_test(test) for test in verdict.counted_tests if is_test(test.id)]
 
 
 def _answer(run: StoredRun, names: GuestNames) -> Answer | None:
@@ -279,7 +279,7 @@ def classics_passed(
     applying = [row for row in rows if not row.verdict.is_left_out]
     if not applying:
         return "Nothing failed, but none of the classic tests ran."
-    proven = sum(results.word_of_classic(row, progress) == results.PROVEN for row in applying)
+    proven = sum(result_texts.word_of_classic(row, progress) == result_texts.PROVEN for row in applying)
     which = _the_classics(len(applying), all_apply=all(row.verdict is not Outcome.NOT_APPLICABLE for row in rows))
     if any(row.verdict is Outcome.WAIVED for row in rows):
         which += " without a waiver"
@@ -303,8 +303,8 @@ def _which(first: str, verdict: str, entries: Sequence[JudgedTest]) -> str:
     """Return the subject for the tests with that verdict: the entry ``first`` by name, and the others by number."""
     verdicts = [test.verdict for test in entries if is_test(test.id)]
     if not is_test(first):
-        return f"the step “{naming.name(first)}”"
-    which = naming.name(first) if words.is_readiness_check(first) else f"the test “{naming.name(first)}”"
+        return f"the step “{display_names.name(first)}”"
+    which = display_names.name(first) if words.is_readiness_check(first) else f"the test “{display_names.name(first)}”"
     passed_functions = {without_target(test.id) for test in entries if test.is_accepted}
     if verdict == "not proven" and without_target(first) in passed_functions:  # its row says that it is proven
         which = f"a repetition of {which}"
@@ -323,8 +323,10 @@ def _left_out(not_applicable: Sequence[str], not_tested: Sequence[str]) -> str:
     return " ".join(f"{label}: {'; '.join(names)}." for label, names in labels.items() if names)
 
 
-def timeline(rows: Sequence[ClassicTest], names: GuestNames, told: Answer | None) -> power_cut.LossTimeline | None:
-    return next((power_cut.timeline(row, names, told) for row in rows if row.id == "power-cut"), None)
+def timeline(
+    rows: Sequence[ClassicTest], names: GuestNames, told: Answer | None
+) -> measured_failover.LossTimeline | None:
+    return next((measured_failover.timeline(row, names, told) for row in rows if row.id == "power-cut"), None)
 
 
 # --- did it pass?
@@ -354,14 +356,14 @@ def _accepted(run: StoredRun, rows: Sequence[ResultRow], tests: Sequence[str]) -
     on_test_guests = _measured_test_guests(verdict)
     row_words = [row.word for row in rows]
     has_all_classics = run.completeness is not None and 0 < len(rows) == len(run.completeness.of(Kind.TEST))
-    if has_all_classics and results.FAILED not in row_words:
+    if has_all_classics and result_texts.FAILED not in row_words:
         nodes = [node for node, result in verdict.nodes.items() if result == "accepted"]
         which = _the_classics(len(rows), all_apply=len(rows) == len(CLASSICS))
-        return _passed(which, row_words.count(results.PROVEN), len(rows), nodes, test_guests=on_test_guests)
+        return _passed(which, row_words.count(result_texts.PROVEN), len(rows), nodes, test_guests=on_test_guests)
     which = "the only test" if len(tests) == 1 else f"the {len(tests)} tests"
-    if tests == [results.PROVEN, results.PROVEN]:
+    if tests == [result_texts.PROVEN, result_texts.PROVEN]:
         which = "both tests"
-    return _passed(which, tests.count(results.PROVEN), len(tests), (), test_guests=on_test_guests)
+    return _passed(which, tests.count(result_texts.PROVEN), len(tests), (), test_guests=on_test_guests)
 
 
 def _measured_test_guests(verdict: Verdict) -> bool:
@@ -464,9 +466,11 @@ def _steps(run: StoredRun, *, signable: bool) -> tuple[NextStep, ...]:
     return environment.steps
 
 
-def _watched(run: StoredRun) -> Iterator[results.ResultRow]:
+def _watched(run: StoredRun) -> Iterator[result_texts.ResultRow]:
     for key in key_figures(run):
-        yield results.ResultRow(key.name, results.word(key.verdict), key.figure, key.objective, f"Guests: {key.about}.")
+        yield result_texts.ResultRow(
+            key.name, result_texts.word(key.verdict), key.figure, key.objective, f"Guests: {key.about}."
+        )
 
 
 def _notes_of_own_tests(verdict: Verdict) -> Iterator[str]:
@@ -475,7 +479,7 @@ def _notes_of_own_tests(verdict: Verdict) -> Iterator[str]:
     for test in verdict.tests:
         if test.is_accepted:
             for note in test.notes:
-                tests_by_note.setdefault(note, set()).add(f"“{naming.name(test.id)}”")
+                tests_by_note.setdefault(note, set()).add(f"“{display_names.name(test.id)}”")
     for note, tests in tests_by_note.items():
         yield f"{listed(sorted(tests), MOST_CAUSES)}: {note}"
 

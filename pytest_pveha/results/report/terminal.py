@@ -6,10 +6,10 @@ from typing import NamedTuple
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.open_runs import open_changes, open_faults
-from pytest_pveha.results.report import alerts, downtime, restores, results, watched_update
+from pytest_pveha.results.report import alerts, downtime, restores, result_texts, watched_update
 from pytest_pveha.results.report.causes import VerdictReason
-from pytest_pveha.results.report.compared import since
-from pytest_pveha.results.report.gaps import gaps
+from pytest_pveha.results.report.comparison_text import since
+from pytest_pveha.results.report.not_attempted import gaps
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import Summary, summarise
 from pytest_pveha.results.report.warnings import main_warnings, warnings
@@ -17,7 +17,7 @@ from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.completeness import NextStep
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.grouping import grouped
-from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.pasteable_paths import shell_word
 from pytest_pveha.terms.pytest_ids import target_of
 
 _COLUMN = 14
@@ -26,7 +26,7 @@ _GAPS = 4
 _WARNINGS = 8
 _REPAIRED = 3
 _STEPS = 20
-_COLOURS = {results.PROVEN: "green", results.FAILED: "red", results.NO_RESULT: "light"}
+_COLOURS = {result_texts.PROVEN: "green", result_texts.FAILED: "red", result_texts.NO_RESULT: "light"}
 
 
 class Styled(NamedTuple):
@@ -39,7 +39,7 @@ class Styled(NamedTuple):
 
 
 def colour(verdict: str) -> str:
-    return _COLOURS.get(results.word(verdict), "yellow")
+    return _COLOURS.get(result_texts.word(verdict), "yellow")
 
 
 def summary_lines(run: StoredRun) -> list[str]:
@@ -79,13 +79,13 @@ def page_one(summary: Summary) -> list[Styled]:
     return _on_one_line(lines)
 
 
-def _results(rows: Sequence[results.ResultRow]) -> list[Styled]:
+def _results(rows: Sequence[result_texts.ResultRow]) -> list[Styled]:
     """Return an empty line, and the rows with their notes."""
     lines = [Styled("")] if rows else []
     width = max([_COLUMN, *(len(row.word) for row in rows)])
     for row in rows:
         text = f"{row.name}: {row.figure}" if row.figure else row.name
-        lines.append(Styled(f"{results.for_a_test(row.word):<{width}}  {text}", colour(row.word)))
+        lines.append(Styled(f"{result_texts.for_a_test(row.word):<{width}}  {text}", colour(row.word)))
         if row.note:
             lines.append(Styled(f"{'':<{width}}  {row.note}"))
     return lines

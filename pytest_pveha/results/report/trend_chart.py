@@ -6,7 +6,7 @@ from typing import Final
 
 from markupsafe import Markup
 
-from pytest_pveha.results.report.compared import day
+from pytest_pveha.results.report.comparison_text import day
 from pytest_pveha.results.report.key_figures import KeyFigure
 from pytest_pveha.terms import durations
 

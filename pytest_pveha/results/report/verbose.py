@@ -5,8 +5,8 @@ from typing import Final
 
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.judge.stored_verdict import TimeSpent, Verdict
-from pytest_pveha.results.report import badges, results
-from pytest_pveha.results.report.values import worst_claims
+from pytest_pveha.results.report import badges, result_texts
+from pytest_pveha.results.report.verdict_values import worst_claims
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.left_out import UNASKED
 from pytest_pveha.terms.pytest_ids import target_of
@@ -48,7 +48,9 @@ def _time_spent(spent: TimeSpent) -> str:
 
 def _gate(verdict: Verdict) -> Iterator[str]:
     """Yield the gate's result, and each readiness check that didn't pass, unless it only warns."""
-    yield _row(results.for_a_test(results.word(verdict.gate.verdict)), "readiness checks before the first fault")
+    yield _row(
+        result_texts.for_a_test(result_texts.word(verdict.gate.verdict)), "readiness checks before the first fault"
+    )
     counting = {finding.code for finding in verdict.gate_findings if finding.counts}
     for check in verdict.gate.checks:
         codes = {finding.code for finding in check.findings}
@@ -60,15 +62,17 @@ def _gate(verdict: Verdict) -> Iterator[str]:
 def _test(test: JudgedTest) -> Iterator[str]:
     """Yield a test's result and title, and below them its caveat, reason, warnings, figures and repairs."""
     role = target_of(test.id)
-    yield _row(results.for_a_test(results.word_of_test(test)), f"{test.title} [{role}]" if role else test.title)
-    if lacking := results.caveat(test):
+    yield _row(
+        result_texts.for_a_test(result_texts.word_of_test(test)), f"{test.title} [{role}]" if role else test.title
+    )
+    if lacking := result_texts.caveat(test):
         yield _row("", lacking)
     if not test.is_accepted and test.reason:
         yield _row("", test.reason)
     for finding in test.warnings[:_SHOWN]:
         yield _row("", f"warning: {finding.text}")
     yield from (_row("", text) for text in _figures(test))
-    if how := results.means_in_words(test):
+    if how := result_texts.means_in_words(test):
         yield _row("", how)
     if test.repaired:
         more = f"; and {len(test.repaired) - _SHOWN} more, see verdict.json" if len(test.repaired) > _SHOWN else ""
@@ -84,13 +88,13 @@ def _figures(test: JudgedTest) -> Iterator[str]:
         yield f"and {len(missed) - _SHOWN} more, see the report"
     for claim, count in worst_claims(claim for claim in test.claims if claim.verdict == "accepted"):
         if claim.op == "none":
-            yield f"{results.measure_name(claim.measure)}: none"
+            yield f"{result_texts.measure_name(claim.measure)}: none"
         else:
             yield f"{_claim(claim)}; the worst of {count}" if count > 1 else _claim(claim)
 
 
 def _claim(claim: Claim) -> str:
-    return f"{results.measure_name(claim.measure)} of {results.subject_name(claim, {})} {claim.statement()}"
+    return f"{result_texts.measure_name(claim.measure)} of {result_texts.subject_name(claim, {})} {claim.statement()}"
 
 
 def _not_proven(verdict: Verdict) -> Iterator[str]:

@@ -2,11 +2,11 @@
 
 from collections.abc import Collection
 
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.handles.guests.guest_devices import Hardware
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.kinds import ForecastGuest, ForecastLine
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
-from pytest_pveha.passes import one_pass
 from pytest_pveha.run.forecast.node_loss import outcomes
 from pytest_pveha.run.forecast.timing import MeasuredTimes
 

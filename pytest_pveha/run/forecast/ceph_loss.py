@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.base.errors import ProtocolError, SiteError
 from pytest_pveha.handles.ceph.api import PoolSize, has_none
 from pytest_pveha.observe.ceph_facts import ceph_map
 from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, without

@@ -4,7 +4,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.logbook.kinds import GuestOutlook
 from pytest_pveha.observe.failover import model
 from pytest_pveha.observe.replication import worst_lag

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any, Literal
 
 from pytest_pveha.handles.cluster import corosync
-from pytest_pveha.handles.network.ring_cards import RingWiring, wiring
+from pytest_pveha.handles.network.underlying_nics import RingWiring, wiring
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.observe.failover.model import hanging

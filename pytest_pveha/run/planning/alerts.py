@@ -6,7 +6,7 @@ from pytest_pveha.faults.catalogue import FAULTS
 from pytest_pveha.faults.shell_fault import TYPE_PREFIX
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.inventory.findings import meant
+from pytest_pveha.inventory.validation_errors import meant
 from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.run.planning.answer import PreflightAnswer, answer_to
 from pytest_pveha.terms.alerts import NameFinder

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from pytest_pveha.errors import AuthRefused, SiteError
+from pytest_pveha.base.errors import AuthRefused, SiteError
 from pytest_pveha.faults.safety.objections.codes import ObjectionKind, cause_of
 from pytest_pveha.observe.answer import Answer, Verdict, cant_tell, no
 from pytest_pveha.terms.finding import Finding

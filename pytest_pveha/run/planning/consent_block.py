@@ -4,7 +4,7 @@ import json
 import re
 from collections.abc import Iterable, Iterator
 
-from pytest_pveha.inventory.people import Consent
+from pytest_pveha.inventory.responsibility import Consent
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.run.planning.proposed_consent import ALL, ProposedConsent
 from pytest_pveha.terms.production import MODES, never_crashes

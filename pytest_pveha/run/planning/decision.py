@@ -13,10 +13,9 @@ from pytest_pveha.logbook.kinds import Foreseen
 from pytest_pveha.results.history import History
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.plan import PlanScene, permitted
+from pytest_pveha.run.planning.fault_reach import OsdsOn, Way, touched, ways
 from pytest_pveha.run.planning.predictions import PredictedFailure, prediction_for
-from pytest_pveha.run.planning.reaches import OsdsOn, Way, touched, ways
-from pytest_pveha.run.selection.granted import granted
-from pytest_pveha.run.selection.hazards import (
+from pytest_pveha.run.selection.cancellations import (
     EarlierResult,
     Sharing,
     hazards,
@@ -26,6 +25,7 @@ from pytest_pveha.run.selection.hazards import (
     watchdogs_failed,
     watchdogs_unproven,
 )
+from pytest_pveha.run.selection.consented_tests import granted
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.run.selection.waivers import waiver_of
 from pytest_pveha.scenario.roles import Fit, Fits, place_of

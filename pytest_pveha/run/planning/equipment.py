@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.faults.power import BMC, rescuers
 from pytest_pveha.faults.power_state import bmc_of
 from pytest_pveha.faults.prerequisites import RESCUERS, Device, Prerequisites, Switched

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from pytest_pveha.base.passes import in_parallel
 from pytest_pveha.faults.safety.objections.backups import NO_ROOM_FOR_A_COPY
 from pytest_pveha.handles.guests.guest_devices import boot_settings
 from pytest_pveha.inventory import InventoryFile, grants
@@ -13,7 +14,6 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import read_offer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.standby import Takeover
-from pytest_pveha.passes import in_parallel
 from pytest_pveha.run.assignment import Plan, Staging
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.unseen_needs import foreseen_needs

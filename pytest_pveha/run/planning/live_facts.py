@@ -6,7 +6,8 @@ from dataclasses import replace
 from functools import cache
 from itertools import islice
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import in_parallel, one_pass
 from pytest_pveha.faults.safety.dry_run import DryRun
 from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.handles.site import Site
@@ -16,16 +17,15 @@ from pytest_pveha.observe.ceph_facts.ceph_clients import guests_on_ceph, has_one
 from pytest_pveha.observe.ceph_facts.ceph_map import read_osd_map
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
-from pytest_pveha.passes import in_parallel, one_pass
-from pytest_pveha.readiness.silent import each_node_asked
+from pytest_pveha.readiness.silent_nodes import each_node_asked
 from pytest_pveha.results.history import History
 from pytest_pveha.run.forecast.outlook import longest_starts
 from pytest_pveha.run.forecast.outlook import outlook as guests_outlook
 from pytest_pveha.run.gate import Gate, site_terms
 from pytest_pveha.run.plan import PlanScene, found_scene, live_scene, plan
-from pytest_pveha.run.planning.coming_guests import lacked, remaining, scene_with
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.estimate import Estimate, estimate
+from pytest_pveha.run.planning.future_test_guests import lacked, remaining, scene_with
 from pytest_pveha.run.planning.pace import Pace
 from pytest_pveha.run.planning.planned_tests import decide_all, running_tests, subjects_of
 from pytest_pveha.run.planning.preflights import Preflights

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from pytest_pveha.clock import READ
+from pytest_pveha.base.clock import READ
 from pytest_pveha.handles.nodes.boot import has_own_grub_default, kernels
 from pytest_pveha.handles.site import Site
 from pytest_pveha.run.selection.suite_test import SuiteTest

@@ -16,10 +16,10 @@ from pytest_pveha.run.folder import reports
 from pytest_pveha.run.planning.handover import Offer
 from pytest_pveha.run.planning.permission_options import given_guests
 from pytest_pveha.run.selection import acceptance
-from pytest_pveha.run.selection.given import is_bare, preset_of
 from pytest_pveha.run.selection.preset import RESTORE_ALL
-from pytest_pveha.run.selection.rest import OPTION as CONTINUE
-from pytest_pveha.run.selection.rest import TYPED
+from pytest_pveha.run.selection.remaining_tests import OPTION as CONTINUE
+from pytest_pveha.run.selection.remaining_tests import TYPED
+from pytest_pveha.run.selection.selection_inputs import is_bare, preset_of
 from pytest_pveha.terms.permissions import OPTIONS, pytest_option
 from pytest_pveha.terms.purposes import ACCEPTANCE, OF_UPDATES, QUICK
 

@@ -6,8 +6,9 @@ from datetime import datetime, timedelta
 from math import ceil
 from typing import NamedTuple
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import in_parallel
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.fault import Effect
 from pytest_pveha.handles.site import Site
@@ -17,7 +18,6 @@ from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.observe.failover.mobility import would_stay_down
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import read_not_enabled
-from pytest_pveha.passes import in_parallel
 from pytest_pveha.results.history import History
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.backup_jobs import ComingBackup, coming_backups, due, moment

@@ -6,13 +6,13 @@ from functools import cached_property
 from math import ceil
 from typing import NamedTuple
 
+from pytest_pveha.base.passes import in_parallel
 from pytest_pveha.faults.fault import Effect
 from pytest_pveha.handles.guests.guest_devices import boot_settings
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.failover.evacuation import Allowance, Evacuation
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
-from pytest_pveha.passes import in_parallel
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.evacuations import NO_ROOM, NOT_GRANTED, Evacuations
 from pytest_pveha.run.plan import PlacedGuest

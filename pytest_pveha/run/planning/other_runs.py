@@ -7,7 +7,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.run.planning.answer import PreflightAnswer, answer_to
 from pytest_pveha.staging.healing.heal_all import may_live
-from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.pasteable_paths import shell_word
 
 
 def ask_others(inventory: InventoryFile, site: Site, continued: str | None = None) -> PreflightAnswer:

@@ -9,7 +9,8 @@ from dataclasses import dataclass, field, replace
 from math import ceil, inf
 from statistics import fmean
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.guest import GuestMoved
@@ -23,7 +24,6 @@ from pytest_pveha.handles.cluster.cluster import MAX_WORKERS
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory.standby import ALL_TIERS
 from pytest_pveha.observe.site_facts.boots import USUAL, read_boot_time
-from pytest_pveha.passes import one_pass
 from pytest_pveha.scenario.footprint import Footprint
 from pytest_pveha.staging.moves.planned_moves import at_once
 from pytest_pveha.staging.provision.layout import OwnGuest

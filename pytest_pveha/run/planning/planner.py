@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import UnsafeTarget
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import UnsafeTarget
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.results.history import History
@@ -22,8 +22,8 @@ from pytest_pveha.run.forecast.track_record import measured
 from pytest_pveha.run.plan import PlanScene, declared_scene, plan
 from pytest_pveha.run.planning.answer import PreflightAnswer
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
-from pytest_pveha.run.planning.documents import ask_papers
 from pytest_pveha.run.planning.estimate import seconds_of, seconds_of_moves
+from pytest_pveha.run.planning.key_and_runbook import ask_papers
 from pytest_pveha.run.planning.pace import Pace
 from pytest_pveha.run.planning.pins import pin_with_moves
 from pytest_pveha.run.planning.planned_tests import (
@@ -34,8 +34,8 @@ from pytest_pveha.run.planning.planned_tests import (
     subject_of,
     subjects_of,
 )
+from pytest_pveha.run.planning.possible_victims import Strikes
 from pytest_pveha.run.planning.price import Rates, price
-from pytest_pveha.run.planning.strikes import Strikes
 from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.production import empties_nodes

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.storage import replica_rpo

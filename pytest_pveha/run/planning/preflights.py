@@ -7,12 +7,13 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from pytest_pveha.clock import READ
-from pytest_pveha.errors import NotMet, PreflightRefused, RuledOut, SiteError
+from pytest_pveha.base.clock import READ
+from pytest_pveha.base.errors import NotMet, PreflightRefused, RuledOut, SiteError
+from pytest_pveha.base.passes import once_per_plan
 from pytest_pveha.faults.backup_restore import GuestRestored, planned_restore
 from pytest_pveha.faults.catalogue import Faults, by_kind
 from pytest_pveha.faults.fault import Fault, Reach
-from pytest_pveha.faults.means import POWER_CUT
+from pytest_pveha.faults.power_methods import POWER_CUT
 from pytest_pveha.faults.rooms import FeedCut, RoomPowerCut
 from pytest_pveha.faults.verbs import DRY_RUNS, Broken, Target
 from pytest_pveha.handles.guests.guest import Guest
@@ -23,12 +24,11 @@ from pytest_pveha.inventory.power import means_of
 from pytest_pveha.judge.endings import REFUSED
 from pytest_pveha.observe.condition import Condition
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import once_per_plan
 from pytest_pveha.run.planning.equipment import Equipment
 from pytest_pveha.run.selection.suite_test import SuiteTest
-from pytest_pveha.scenario.ruled_out import reason_of
 from pytest_pveha.scenario.site_nodes import SiteNodes
 from pytest_pveha.scenario.target_needs import disks_of_one_node, paths_of_one_node
+from pytest_pveha.scenario.unsuitable_site import reason_of
 from pytest_pveha.terms.fault_kinds import KINDS
 from pytest_pveha.terms.finding import Finding, carried_by
 from pytest_pveha.terms.refusals import POWER_CONTROL_UNUSABLE

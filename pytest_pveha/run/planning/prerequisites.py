@@ -5,7 +5,7 @@ from dataclasses import replace
 from functools import partial
 from itertools import chain, islice, product
 
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.base.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.prerequisites import Prerequisites

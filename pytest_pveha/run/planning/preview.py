@@ -10,8 +10,9 @@ from typing import NamedTuple
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import PvehaError, SiteError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import PvehaError, SiteError
+from pytest_pveha.base.whole_files import rewrite
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.consent import price_refusal, purpose_refusal
 from pytest_pveha.inventory.window import Window
@@ -59,9 +60,9 @@ from pytest_pveha.run.planning.proposed_consent import (
 )
 from pytest_pveha.run.planning.survey import PlanFindings, PlanSurvey
 from pytest_pveha.run.selection import acceptance
-from pytest_pveha.run.selection.given import preset_of
 from pytest_pveha.run.selection.next_step import notice_of_next_node
-from pytest_pveha.run.selection.rest import CONSENT_FILE
+from pytest_pveha.run.selection.remaining_tests import CONSENT_FILE
+from pytest_pveha.run.selection.selection_inputs import preset_of
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.finding import Finding
@@ -72,7 +73,6 @@ from pytest_pveha.terms.purposes import UPDATE, UPDATE_AND_ACCEPTANCE
 from pytest_pveha.terms.repairs import Repair
 from pytest_pveha.terms.run_plan import Gap, RunPlan
 from pytest_pveha.terms.updates import USUAL_COMMAND
-from pytest_pveha.whole_files import rewrite
 
 
 class ToldPlan(NamedTuple):

@@ -12,7 +12,7 @@ from pytest_pveha.logbook.kinds import GuestOutlook, Timed
 from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.observe.site_facts.boots import USUAL
 from pytest_pveha.run.plan import PlacedGuest, PlanScene
-from pytest_pveha.run.planning.strikes import Strike
+from pytest_pveha.run.planning.possible_victims import Strike
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.run_plan import Cost, GuestPrice, Price, Stalls

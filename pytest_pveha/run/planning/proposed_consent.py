@@ -14,7 +14,7 @@ from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.faults.safety.objections.backups import NO_ROOM_FOR_A_COPY
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.inventory.people import FAULT_KINDS, Consent
+from pytest_pveha.inventory.responsibility import FAULT_KINDS, Consent
 from pytest_pveha.inventory.selected_guests import selected
 from pytest_pveha.inventory.values import is_selector
 from pytest_pveha.inventory.window import Window

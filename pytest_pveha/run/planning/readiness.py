@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from pytest_pveha.faults.safety.dry_run import DryRun
 from pytest_pveha.faults.safety.objections.guests import NO_NODE
-from pytest_pveha.faults.safety.objections.ourselves import NO_PRIVILEGE
+from pytest_pveha.faults.safety.objections.own_machine import NO_PRIVILEGE
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.observer import Observer

@@ -4,11 +4,11 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.base.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.backup_restore import node_with_newest
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.restore_allowed import not_restorable
-from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED, lacking, needs
+from pytest_pveha.faults.safety.objections.own_machine import AGENT_ASKED, AGENT_USED, lacking, needs
 from pytest_pveha.handles.backup.backups import Backups, unseen
 from pytest_pveha.handles.cluster.access import Right
 from pytest_pveha.handles.guests.canary import NoShell

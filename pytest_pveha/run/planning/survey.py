@@ -5,22 +5,23 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from pytest_pveha.errors import UnsafeTarget, UsageError
+from pytest_pveha.base.errors import UnsafeTarget, UsageError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.window import Window
-from pytest_pveha.judge import recorded
+from pytest_pveha.judge import recorded_findings
 from pytest_pveha.judge.one_test import causes_of
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.renewals import renewals
 from pytest_pveha.readiness.capacity import capacity
-from pytest_pveha.readiness.silent import each_node_asked
+from pytest_pveha.readiness.silent_nodes import each_node_asked
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.backup_jobs import ComingBackup
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.plan import PlanScene, declared_scene, live_scene
 from pytest_pveha.run.planning.answer import PreflightAnswer
-from pytest_pveha.run.planning.coming_guests import armed_watchdogs, scene_with
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
+from pytest_pveha.run.planning.free_capacity import room_for_drill, room_for_groups
+from pytest_pveha.run.planning.future_test_guests import armed_watchdogs, scene_with
 from pytest_pveha.run.planning.gaps import foreseen_gaps
 from pytest_pveha.run.planning.handover import Offer
 from pytest_pveha.run.planning.live_facts import live_facts, with_storage_facts
@@ -48,11 +49,10 @@ from pytest_pveha.run.planning.planner import Planner, rates_of
 from pytest_pveha.run.planning.prerequisites import ask_trials
 from pytest_pveha.run.planning.readiness import risks_of_versions, with_failovers
 from pytest_pveha.run.planning.rights import ask_rights
-from pytest_pveha.run.planning.room import room_for_drill, room_for_groups
 from pytest_pveha.run.planning.trials import risks_of
 from pytest_pveha.run.read_only import unrecorded_observer, visited
 from pytest_pveha.run.ready_checks import ask_readiness
-from pytest_pveha.run.selection.given import preset_of
+from pytest_pveha.run.selection.selection_inputs import preset_of
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.staging.moves.liveness import unseen
 from pytest_pveha.staging.moves.ring_watch import shared_link
@@ -201,7 +201,7 @@ class PlanSurvey:
         """Add the results of the readiness checks, and return the gate that a run would meet."""
         readiness = ask_readiness(self._inventory, observer)
         rows = [result.row for result in readiness.results]
-        findings.rejections += causes_of("rejected", recorded.of_checks(rows, self._inventory.levels))
+        findings.rejections += causes_of("rejected", recorded_findings.of_checks(rows, self._inventory.levels))
         findings.scene = with_failovers(findings.scene, self._inventory, observer)
         findings.warnings = [finding for finding in readiness.findings if not finding.counts]
         for finding, check in readiness.findings.items():

@@ -4,16 +4,16 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import cached_property
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import in_parallel, one_pass
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.guest_systems import guest_systems
-from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.run.read_only import visited
 from pytest_pveha.scenario.target_needs import Need, TargetSurvey
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.system import System
+from pytest_pveha.terms.guest_os import System
 
 
 class Targets:

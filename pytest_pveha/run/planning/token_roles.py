@@ -1,6 +1,6 @@
 """The roles that our API token needs, and the commands that make it."""
 
-from pytest_pveha.faults.safety.objections.ourselves import WHAT_FOR
+from pytest_pveha.faults.safety.objections.own_machine import WHAT_FOR
 
 TOKEN = "pveha@pve!run"
 """The token that the commands make."""

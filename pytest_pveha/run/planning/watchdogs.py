@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.results.history import History
-from pytest_pveha.run.selection.granted import granted
+from pytest_pveha.run.selection.consented_tests import granted
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.terms.run_plan import RunPlan
 

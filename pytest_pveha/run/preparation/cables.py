@@ -5,8 +5,8 @@ from contextlib import suppress
 from itertools import count
 from typing import Final
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, DeadManFired, NoEffect, NotMet
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import CantTell, DeadManFired, NoEffect, NotMet
 from pytest_pveha.faults.bond_member_alone import BondMemberAlone
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.sentinel import harm_seen

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.site_facts.agent_locks import nodes_can_start
 from pytest_pveha.run.preparation.steps import Steps

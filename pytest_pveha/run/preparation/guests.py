@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from pytest_pveha.clock import heed_interrupt
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.clock import heed_interrupt
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.handles.connect import guest_of
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.inventory import InventoryFile

@@ -2,8 +2,8 @@
 
 from collections.abc import Callable
 
-from pytest_pveha.clock import heed_interrupt
-from pytest_pveha.errors import HealFailed, PreflightRefused, SiteError
+from pytest_pveha.base.clock import heed_interrupt
+from pytest_pveha.base.errors import HealFailed, PreflightRefused, SiteError
 from pytest_pveha.run.preparation.guests import StageGuests
 from pytest_pveha.run.run_journal import RunJournal, writing_for
 from pytest_pveha.staging.moves import maintenance, rebalancing

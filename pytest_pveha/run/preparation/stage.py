@@ -7,8 +7,9 @@ from dataclasses import replace
 from functools import partial
 from itertools import pairwise
 
-from pytest_pveha.clock import SECOND, heed_interrupt
-from pytest_pveha.errors import EvidenceError, PreflightRefused, PvehaError, StopAsked, Unrecorded
+from pytest_pveha.base.clock import SECOND, heed_interrupt
+from pytest_pveha.base.errors import EvidenceError, PreflightRefused, PvehaError, StopAsked, Unrecorded
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.logbook.journal import of_kind
 from pytest_pveha.logbook.kinds import ChangeLine, Note, OutlookLine, TestOpen, Trial
@@ -18,7 +19,6 @@ from pytest_pveha.observe.observer import View
 from pytest_pveha.observe.site_facts.guest_systems import guest_systems
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import take_with_retries
-from pytest_pveha.passes import one_pass
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.backup_jobs import own_job_before_return, wait_for_backups
 from pytest_pveha.run.evacuations import Evacuations
@@ -33,8 +33,8 @@ from pytest_pveha.scenario.measured_moves import MeasuredMoves
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.staging.moves import maintenance
 from pytest_pveha.staging.moves.changes import Moved, Stopped, Unproven
-from pytest_pveha.staging.moves.departure import depart, hold_settings, who_brought
 from pytest_pveha.staging.moves.downtime_limit import DowntimeLimit
+from pytest_pveha.staging.moves.emptying import depart, hold_settings, who_brought
 from pytest_pveha.staging.moves.guarded_moves import SETTLES, GuardedMoves
 from pytest_pveha.staging.moves.held_settings import Held
 from pytest_pveha.staging.moves.move_watch import SELDOM
@@ -45,6 +45,7 @@ from pytest_pveha.staging.trials.received_frames import lost_by_move
 from pytest_pveha.staging.trials.trial import PlannedTrial
 from pytest_pveha.staging.trials.trial_run import CarryAlone
 from pytest_pveha.terms.finding import carrying, in_words
+from pytest_pveha.terms.guest_os import identities
 from pytest_pveha.terms.ha_timers import ROUND
 from pytest_pveha.terms.refusals import (
     ALREADY_DOWN,
@@ -57,7 +58,6 @@ from pytest_pveha.terms.refusals import (
 )
 from pytest_pveha.terms.replaced_guests import is_replaced
 from pytest_pveha.terms.run_plan import Price
-from pytest_pveha.terms.system import identities
 
 BETWEEN_MOVES = 300.0
 """Seconds between two checks of a moved guest while further guests move."""

@@ -6,11 +6,11 @@ from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
 from typing import Any
 
-from pytest_pveha.errors import PvehaError, Unrecorded
+from pytest_pveha.base.errors import PvehaError, Unrecorded
 from pytest_pveha.logbook.journal import Write
 from pytest_pveha.logbook.kinds import TestClose, TestOpen
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.run.ending import Ending
+from pytest_pveha.run.recorded_outcome import Ending
 from pytest_pveha.run.run_journal import RunJournal, writing_for
 
 

@@ -3,8 +3,8 @@
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
 
-from pytest_pveha.clock import heed_interrupt
-from pytest_pveha.errors import SiteError, Unreachable
+from pytest_pveha.base.clock import heed_interrupt
+from pytest_pveha.base.errors import SiteError, Unreachable
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.ceph import NooutSet, OsdKilled, OsdLost, OsdNooutSet
 from pytest_pveha.faults.guest import GuestKilled, GuestMoved

@@ -7,7 +7,7 @@ from functools import cached_property
 from itertools import product
 from typing import Final
 
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.faults.backup_restore import least_memory
 from pytest_pveha.faults.safety.objections import backups, guests
 from pytest_pveha.handles.site import Site

@@ -18,8 +18,8 @@ from typing import Final
 from pytest_pveha.faults.crash import MUX
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.run.selection import preset
+from pytest_pveha.run.selection.cancellations import restore_required
 from pytest_pveha.run.selection.covering import EVENT, WATCHDOG
-from pytest_pveha.run.selection.hazards import restore_required
 from pytest_pveha.run.selection.preset import Preset, Restores
 from pytest_pveha.run.selection.result import Reasons
 from pytest_pveha.run.selection.suite_files import is_built_in

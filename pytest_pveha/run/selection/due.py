@@ -5,7 +5,7 @@ from collections.abc import Collection, Sequence
 from pytest_pveha.inventory import grants
 from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.covering import EVENT
-from pytest_pveha.run.selection.given import Given
+from pytest_pveha.run.selection.selection_inputs import Given
 from pytest_pveha.run.selection.suite_test import SuiteTest
 
 

@@ -5,10 +5,10 @@ from math import ceil
 import pytest
 
 from pytest_pveha.inventory import parse_duration
-from pytest_pveha.run.selection.given import Given
-from pytest_pveha.run.selection.hazards import restore_required, to_repeat
+from pytest_pveha.run.selection.cancellations import restore_required, to_repeat
 from pytest_pveha.run.selection.order import nights
 from pytest_pveha.run.selection.result import Selection
+from pytest_pveha.run.selection.selection_inputs import Given
 from pytest_pveha.terms import left_out as why
 
 

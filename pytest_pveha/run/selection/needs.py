@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.faults.means import impossible
+from pytest_pveha.faults.power_methods import impossible
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.power import controls
 from pytest_pveha.inventory.rooms import rooms_of, third_room

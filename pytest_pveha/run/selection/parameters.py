@@ -9,7 +9,6 @@ from pytest_pveha.inventory import grants
 from pytest_pveha.inventory.workload import Guest
 from pytest_pveha.results.history import History
 from pytest_pveha.run.selection import covering
-from pytest_pveha.run.selection.given import Given
 from pytest_pveha.run.selection.preset import Restores
 from pytest_pveha.run.selection.rotation import (
     Suits,
@@ -20,13 +19,14 @@ from pytest_pveha.run.selection.rotation import (
     with_typed,
     within_budget,
 )
+from pytest_pveha.run.selection.selection_inputs import Given
 from pytest_pveha.run.selection.suite_test import needs_of, only_reads, uses_our
 from pytest_pveha.run.selection.targets import ROLES, targets
 from pytest_pveha.run.selection.waivers import waiver_of
 from pytest_pveha.scenario.target_needs import backup
+from pytest_pveha.terms.guest_os import System, identities
 from pytest_pveha.terms.production import empties_nodes
 from pytest_pveha.terms.pytest_ids import without_target
-from pytest_pveha.terms.system import System, identities
 from pytest_pveha.terms.updates import STEPS
 
 

@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Sequence
 
 from pytest_pveha.run.selection import acceptance, preset
-from pytest_pveha.run.selection.given import Given
 from pytest_pveha.run.selection.rules import of_other_nodes
+from pytest_pveha.run.selection.selection_inputs import Given
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT, QUICK, SMALL_SCOPES, UPDATE, UPDATE_AND_ACCEPTANCE, Purpose
 

@@ -10,8 +10,8 @@ from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.inventory.workload import Guest
 from pytest_pveha.results.history.agenda import Agenda
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.guest_os import System
 from pytest_pveha.terms.pytest_ids import PACKAGE
-from pytest_pveha.terms.system import System
 
 Suits = Callable[[str], bool]
 """Says whether the guest with that id suits the test. It may ask the site, so it is called only for those in turn."""

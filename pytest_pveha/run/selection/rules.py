@@ -11,11 +11,11 @@ import pytest
 
 from pytest_pveha.faults.crash import DaemonKilled
 from pytest_pveha.inventory import grants
-from pytest_pveha.inventory.people import OPTIONAL_KINDS
+from pytest_pveha.inventory.responsibility import OPTIONAL_KINDS
 from pytest_pveha.run.selection import acceptance, covering
-from pytest_pveha.run.selection.given import Given
-from pytest_pveha.run.selection.granted import grants_more_tests, proposal_grants_more_tests
+from pytest_pveha.run.selection.consented_tests import grants_more_tests, proposal_grants_more_tests
 from pytest_pveha.run.selection.result import Heading, Reasons, Selection
+from pytest_pveha.run.selection.selection_inputs import Given
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.terms import left_out as why
 from pytest_pveha.terms.production import empties_nodes

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.faults.process import ServiceRestarted, ServiceStopped
 from pytest_pveha.inventory import InventoryFile

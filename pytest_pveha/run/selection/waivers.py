@@ -4,8 +4,8 @@ from collections.abc import Collection, Iterator
 from datetime import date
 from difflib import get_close_matches
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import InventoryError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import InventoryError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.waivers import waivers_on, waives
 from pytest_pveha.inventory.workload import Waiver

@@ -2,15 +2,15 @@
 
 import re
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster.configuration import network_of_next_boot
 from pytest_pveha.handles.nodes.boot import NETWORK
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration
-from pytest_pveha.terms.changes import Change, ChangeAuthor
 from pytest_pveha.terms.configuration import ENABLED, RUNS
 from pytest_pveha.terms.digests import Digest
 from pytest_pveha.terms.requests import NODE
+from pytest_pveha.terms.who_changed import Change, ChangeAuthor
 
 _NEEDED = re.compile(
     r"(?:pve-(?:cluster|ha-crm|ha-lrm|guests|firewall|storage)|pvedaemon|pveproxy|pvestatd|pvescheduler|qmeventd|lxc|"

@@ -7,14 +7,14 @@ take the damage for normal.
 import re
 from collections.abc import Collection, Iterable, Iterator
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.logbook.kinds import NodeBefore
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration
 from pytest_pveha.observe.state.snapshot import Snapshot, lost_storages
 from pytest_pveha.observe.storages import at_hand, without_unused
-from pytest_pveha.passes import one_pass
 from pytest_pveha.readiness.check import PARTS, REGISTERED, with_guards_counting
 from pytest_pveha.run.update.meant_changes import is_retirement
 from pytest_pveha.scenario.returned_nodes import NodeSize, read_sizes

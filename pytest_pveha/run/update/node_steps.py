@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import PvehaError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import PvehaError
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.faults.ceph import OsdNooutSet
 from pytest_pveha.faults.update import NodeUpdated

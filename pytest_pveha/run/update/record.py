@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from itertools import dropwhile
 from pathlib import Path
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import ChangeLine, LineData, NodeBefore, NodeUpdate, UpdateBaseline
 from pytest_pveha.logbook.later_heals import read_with_heals

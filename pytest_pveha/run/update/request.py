@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.inventory import InventoryFile, parse_duration
-from pytest_pveha.run.selection.given import preset_of
+from pytest_pveha.run.selection.selection_inputs import preset_of
 from pytest_pveha.run.update.record import UpdateRecord
 from pytest_pveha.terms.updates import FIRST, WAIT
 

@@ -3,12 +3,12 @@
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
-from pytest_pveha.clock import READ
-from pytest_pveha.errors import EvidenceError, SiteError
+from pytest_pveha.base.clock import READ
+from pytest_pveha.base.errors import EvidenceError, SiteError
 from pytest_pveha.handles.nodes import boot, software
 from pytest_pveha.logbook.journal import of_kind
 from pytest_pveha.logbook.kinds import GateLine, LineData, NodeUpdate, Trial
-from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.observe.site_facts import migration_versions
 from pytest_pveha.observe.state.at_the_end import WhatDiffers
 from pytest_pveha.observe.state.snapshot import Snapshot, lost_storages
 from pytest_pveha.readiness.check import with_guards_counting
@@ -133,7 +133,7 @@ class Rollout:
         """Say which node has newer software, of those that are done or hold its guests. Raises SiteError."""
         observer = self.run.observer
         for other in self.record.in_state(DONE):
-            if why := routes.against(observer, other, node):
+            if why := migration_versions.against(observer, other, node):
                 return why
         return self.run.stage.servicing.way_home_barred(node)
 

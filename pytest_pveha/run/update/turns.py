@@ -5,13 +5,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from pytest_pveha.errors import UnsafeTarget
+from pytest_pveha.base.errors import UnsafeTarget
 from pytest_pveha.inventory import grants
-from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.observe.site_facts import migration_versions
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.selection.acceptance import is_update
-from pytest_pveha.run.selection.granted import granted
+from pytest_pveha.run.selection.consented_tests import granted
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.run.update.due import NodeSoftware, is_due
 from pytest_pveha.run.update.request import UpdateRequest
@@ -132,7 +132,7 @@ def _turn(
     return _Turn(
         has_production_back=earlier.left is None or earlier.left.node != node,
         is_sound=earlier.state(node) not in TO_REPAIR,
-        age=routes.age(present[node].software),
+        age=migration_versions.age(present[node].software),
         is_to_be_cut=is_to_be_cut,
         # a shorter RTO gives a greater key, so the most important guests move last
         urgency=-min(rtos, default=math.inf),
@@ -154,8 +154,8 @@ def _require_targets(nodes: Sequence[str], known: DecisionFacts, present: Mappin
         return
     first = nodes[0]
     others = [node for node in present if node != first and node not in known.inventory.never_touch]
-    their_versions = [routes.age(present[node].software) for node in others if present[node].software]
-    if their_versions and max(their_versions) < routes.age(present[first].software):
+    their_versions = [migration_versions.age(present[node].software) for node in others if present[node].software]
+    if their_versions and max(their_versions) < migration_versions.age(present[first].software):
         raise UnsafeTarget(
             f"the guests of {first} can't leave, because all other nodes have older software; update one of those "
             "first with --node"
@@ -225,7 +225,7 @@ def announcement(
     wait = wait_after_first(turns, request)
     waits = f"It waits {length(wait)} after the first node. " if wait else ""
     yield f"{waits}Your command's time comes on top of the estimate."
-    versions = [node.software[routes.MANAGER] for node in present.values() if node.software]
+    versions = [node.software[migration_versions.MANAGER] for node in present.values() if node.software]
     if any(version_numbers(version)[0] < 9 for version in versions):
         yield _ON_BOTH_RELEASES
     elif not all(map(keeps_identity, versions)):

@@ -5,20 +5,20 @@ from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from typing import Final
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.faults.backup_restore import Choice, chosen
 from pytest_pveha.faults.safety.objections.backups import NO_ROOM_FOR_A_COPY
 from pytest_pveha.handles.guests.guest import Guest
-from pytest_pveha.judge.crowding import loads_of
+from pytest_pveha.judge.boot_contention import loads_of
 from pytest_pveha.logbook.kinds import BootLoad
+from pytest_pveha.observe.concurrent_waits import Steps, side_by_side
 from pytest_pveha.observe.copies import RestoredCopy
-from pytest_pveha.observe.side_by_side import Steps, side_by_side
 from pytest_pveha.readiness.backups import verified
+from pytest_pveha.scenario.copy_groups.group_capacity import Room, best_company, node_for
 from pytest_pveha.scenario.copy_groups.member import Member
 from pytest_pveha.scenario.copy_groups.needs import Needs
 from pytest_pveha.scenario.copy_groups.restore_speed import AT_ONCE, RestoreSpeed
-from pytest_pveha.scenario.copy_groups.room import Room, best_company, node_for
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.terms import ha_timers

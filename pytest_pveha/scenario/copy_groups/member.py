@@ -6,8 +6,8 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
-from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import CantTell, NoEffect, NotMet, PreflightRefused, SiteError, UnsafeTarget
+from pytest_pveha.base.clock import READ, SECOND
+from pytest_pveha.base.errors import CantTell, NoEffect, NotMet, PreflightRefused, SiteError, UnsafeTarget
 from pytest_pveha.faults.backup_restore import Choice
 from pytest_pveha.faults.safety.objections.backups import NO_MEMORY
 from pytest_pveha.handles.backup.isolation import configured_memory
@@ -18,10 +18,10 @@ from pytest_pveha.logbook.kinds import BootLine, GroupBoot
 from pytest_pveha.observe import copies
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.boot_watch import BootWatch
+from pytest_pveha.observe.concurrent_waits import Steps
 from pytest_pveha.observe.condition import Condition, Met
 from pytest_pveha.observe.copies import RestoredCopy
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.side_by_side import Steps
 from pytest_pveha.readiness.booted_copies import boot_ends, has_booted, watch_of
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.copies import apart, lacking_disks, same_content, untouched

@@ -11,12 +11,12 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from pytest_pveha.clock import READ, SECOND
+from pytest_pveha.base.clock import READ, SECOND
 from pytest_pveha.handles.backup import neighbour
 from pytest_pveha.handles.backup.neighbour import Request
 from pytest_pveha.logbook.kinds import GroupBoot
+from pytest_pveha.observe.concurrent_waits import Steps, side_by_side
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.side_by_side import Steps, side_by_side
 from pytest_pveha.observe.site_facts.address_owners import AddressOwners
 from pytest_pveha.scenario.copy_groups.member import Member
 

@@ -5,17 +5,17 @@ from contextlib import ExitStack
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.clock import READ
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.clock import READ
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.faults.backup_restore import COPY_LASTS, Choice, copy_of
 from pytest_pveha.handles.backup.closed_network import ClosedBridges
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe import copies
 from pytest_pveha.observe.answer import Answer
+from pytest_pveha.observe.concurrent_waits import Steps
 from pytest_pveha.observe.condition import Condition, Met
 from pytest_pveha.observe.copies import RestoredCopy
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.side_by_side import Steps
 from pytest_pveha.readiness.booted_copies import with_lasting_offer
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.staging.moves.ring_watch import unsteadiness

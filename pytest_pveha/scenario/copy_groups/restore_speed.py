@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Final
 
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused
 
 AT_ONCE: Final = 4
 

@@ -5,7 +5,7 @@ import inspect
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.inventory import InventoryFile, parse_duration
 from pytest_pveha.inventory.workload import Guest, Probe
 from pytest_pveha.observe.watchers import agents, applications

@@ -11,7 +11,7 @@ from contextlib import suppress
 from types import ModuleType
 from typing import Any, Final, NamedTuple
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.inventory import InventoryFile, parse_duration
 from pytest_pveha.scenario.destructive_marker import Declared

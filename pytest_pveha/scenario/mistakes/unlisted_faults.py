@@ -8,8 +8,8 @@ from typing import Any
 
 from pytest_pveha.faults.catalogue import FAULTS, Faults, by_kind
 from pytest_pveha.faults.fault import Fault
-from pytest_pveha.faults.means import injected
 from pytest_pveha.faults.power import PowerCut
+from pytest_pveha.faults.power_methods import injected
 from pytest_pveha.inventory import Inventory
 from pytest_pveha.scenario.destructive_marker import Declared
 

@@ -13,7 +13,7 @@ from typing import Any
 
 from pytest_pveha.sim.defects.definition import Defect, defect, defects_in
 from pytest_pveha.sim.defects.site import Site
-from pytest_pveha.sim.points import DefectError, place_of
+from pytest_pveha.sim.hook_points import DefectError, place_of
 
 __all__ = ["DEFECTS", "Defect", "Site", "defect", "plant"]
 

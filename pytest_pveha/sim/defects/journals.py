@@ -3,7 +3,7 @@
 from dataclasses import replace
 from functools import partial
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.defects.definition import defect
 lazy from pytest_pveha.sim.defects.site import Site
 lazy from pytest_pveha.sim.world.model import Node

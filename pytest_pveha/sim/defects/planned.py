@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Any
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.defects.definition import Catch, defect
 lazy from pytest_pveha.sim.defects.site import Site
 lazy from pytest_pveha.sim.world.model import Guest, GuestProcess, Node

@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection
 from ipaddress import IPv4Address
 from typing import Any
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 lazy from pytest_pveha.sim.world.model import Guest, Node
 lazy from pytest_pveha.sim.world.world import World
 

@@ -4,7 +4,7 @@ import re
 from dataclasses import replace
 from pathlib import Path
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.defects.definition import defect
 lazy from pytest_pveha.sim.defects.site import Site
 lazy from pytest_pveha.sim.world.model import Guest, Node

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.defects.definition import defect
 lazy from pytest_pveha.sim.defects.site import Site
 
@@ -88,7 +88,7 @@ def token_late_at_night(site: Site) -> None:
 @defect(
     "a program of the last node writes an error that nobody knows, each time with another number",
     "it is the site's own, or newer than this product",
-    caught_by="tests/simulated/readiness/test_warnings.py",
+    caught_by="tests/simulated/readiness/test_warnings_in_logs.py",
     verdict="accepted",
 )
 def unknown_errors(site: Site) -> None:

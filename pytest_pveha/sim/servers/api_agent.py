@@ -6,7 +6,7 @@ plane, and those for a missing program as qemu-server words them (QemuServer/Age
 
 from typing import Any
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.servers.api_guests import guest_at
 from pytest_pveha.sim.servers.api_registry import PARAMETERS, ApiError, Call, route
 from pytest_pveha.sim.world.guest_programs import installed

@@ -5,7 +5,7 @@ Field by field as recorded on a PVE 9.1.9 control plane; error texts as there.
 
 from typing import Any
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.servers.api_cluster import guest_memory
 from pytest_pveha.sim.servers.api_registry import PARAMETERS, ApiError, Call, asked, route
 from pytest_pveha.sim.servers.facts import NodeFacts

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 from uuid import UUID
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.gate import WorldGate
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.spec import BmcSpec
+from pytest_pveha.sim.thread_access import WorldGate
 
 POWER_UNIT = 0x09
 WATCHDOG_2 = 0x23

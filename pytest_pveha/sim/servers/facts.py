@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from functools import cached_property
 from typing import Any
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.servers.ha_current import Current, state_shown
 from pytest_pveha.sim.world.ceph.model import description as ceph_description
 from pytest_pveha.sim.world.ceph.model import kind_of

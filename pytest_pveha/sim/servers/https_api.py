@@ -14,12 +14,12 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from urllib.parse import unquote
 
-from pytest_pveha.sim.gate import Gone, WorldGate
 from pytest_pveha.sim.servers.api_registry import CertificateFiles, only_reads
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, Listing, Route, find
 from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.https_server import HttpRequest, HttpsServer, Reply, Tls
 from pytest_pveha.sim.servers.ports import Silence, TcpPort
+from pytest_pveha.sim.thread_access import Gone, WorldGate
 from pytest_pveha.sim.world import versions
 from pytest_pveha.sim.world.files import FileTrouble
 from pytest_pveha.sim.world.model import Node

@@ -20,8 +20,8 @@ from urllib.parse import parse_qsl, urlsplit
 
 from pydantic_core import to_json
 
-from pytest_pveha.sim.gate import Gone
 from pytest_pveha.sim.servers.ports import PortState, Silence, TcpPort
+from pytest_pveha.sim.thread_access import Gone
 
 log = getLogger(__name__)
 

@@ -9,10 +9,10 @@ import select
 import socket
 import threading
 
-from pytest_pveha.sim.gate import Gone
 from pytest_pveha.sim.servers import ipmi_session as wire
 from pytest_pveha.sim.servers.bmc import BmcBackend, SelEntry
 from pytest_pveha.sim.servers.ipmi_commands import GUID_ORDERS, IpmiCommands
+from pytest_pveha.sim.thread_access import Gone
 
 __all__ = ["BmcBackend", "BmcServer", "SelEntry"]
 

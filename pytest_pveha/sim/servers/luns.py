@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import count
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.world.files import FileTrouble
 from pytest_pveha.sim.world.sans import RECOVERY, SanPath, disk_name

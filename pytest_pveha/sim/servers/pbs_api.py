@@ -15,9 +15,9 @@ from http.cookies import SimpleCookie
 from typing import Any
 from urllib.parse import unquote
 
-from pytest_pveha.sim.gate import WorldGate
 from pytest_pveha.sim.servers.https_server import HttpRequest, HttpsServer, Reply
 from pytest_pveha.sim.servers.ports import Silence, TcpPort
+from pytest_pveha.sim.thread_access import WorldGate
 from pytest_pveha.sim.world.pbs import TOTAL, BackupSnapshot, Pbs, whole
 from pytest_pveha.sim.world.world import World
 

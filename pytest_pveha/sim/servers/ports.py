@@ -17,7 +17,7 @@ import struct
 import threading
 from enum import Enum
 
-from pytest_pveha.sim.gate import Gone
+from pytest_pveha.sim.thread_access import Gone
 
 IP_MINTTL = 21
 """The socket option that drops packets with a lower TTL; 0: none."""

@@ -15,11 +15,11 @@ from datetime import UTC, datetime, timedelta, timezone
 from typing import Any
 from uuid import UUID
 
-from pytest_pveha.sim.gate import Gone
 from pytest_pveha.sim.servers.bmc import POWER_UNIT, WATCHDOG_2, BmcBackend, SelEntry
 from pytest_pveha.sim.servers.https_server import HttpRequest, HttpsServer, Reply
 from pytest_pveha.sim.servers.ports import TcpPort
 from pytest_pveha.sim.servers.redfish_vendors import Vendor
+from pytest_pveha.sim.thread_access import Gone
 
 ROOT = "/redfish/v1"
 FOR_EVER = 1_000_000.0

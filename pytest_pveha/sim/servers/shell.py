@@ -11,12 +11,12 @@ from dataclasses import dataclass, field, replace
 from functools import lru_cache, partial
 from itertools import dropwhile
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.gate import Gone, WorldGate
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.servers import generated_files
 from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.ports import Silence
 from pytest_pveha.sim.servers.shell_syntax import Redirection, Simple, SyntaxFailure, parse
+from pytest_pveha.sim.thread_access import Gone, WorldGate
 from pytest_pveha.sim.world.files import FileTrouble, Stalled
 from pytest_pveha.sim.world.model import Node
 from pytest_pveha.sim.world.world import World

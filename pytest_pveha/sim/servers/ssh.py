@@ -20,11 +20,11 @@ import asyncssh
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
-from pytest_pveha.sim.gate import Gone, WorldGate
 from pytest_pveha.sim.servers.commands import COMMANDS
 from pytest_pveha.sim.servers.ports import TcpPort
 from pytest_pveha.sim.servers.shell import Result, Shell
 from pytest_pveha.sim.servers.shell_syntax import is_whole
+from pytest_pveha.sim.thread_access import Gone, WorldGate
 
 log = getLogger(__name__)
 

@@ -3,7 +3,7 @@
 Source: pve-manager 9.2, PVE/VZDump.pm. The datastore doesn't get the new backups.
 """
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world import identities
 from pytest_pveha.sim.world.core import Core
 from pytest_pveha.sim.world.model import Node

@@ -12,7 +12,7 @@ from operator import itemgetter
 from typing import Final
 from uuid import NAMESPACE_OID, uuid5
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world import frames, guest_programs
 from pytest_pveha.sim.world.model import Guest, GuestProcess
 lazy from pytest_pveha.sim.world.core import Core

@@ -1,6 +1,6 @@
 """A service whose members pass one address among them, as with VRRP or a leader's election."""
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.spec import ServiceSpec
 lazy from pytest_pveha.sim.world.world import World
 

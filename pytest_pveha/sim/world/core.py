@@ -12,8 +12,8 @@ from collections.abc import Callable
 from random import Random
 from typing import Any, Protocol
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.points import DefectRecorder, Points
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.sim.hook_points import DefectRecorder, Points
 from pytest_pveha.sim.spec import GuestSpec, SiteSpec
 from pytest_pveha.sim.timeline import ScheduledEvent, Timeline
 from pytest_pveha.sim.world import access

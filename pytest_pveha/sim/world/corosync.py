@@ -9,7 +9,7 @@ written to the cluster file system until the new ring stands. Sources: corosync.
 from collections.abc import Iterable
 from functools import partial
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world.model import Node
 from pytest_pveha.sim.world.qdevice import Qdevice

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world.guest_services import has_network
 from pytest_pveha.sim.world.model import Guest, GuestProcess

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world.model import Node
 lazy from pytest_pveha.sim.world.core import Core

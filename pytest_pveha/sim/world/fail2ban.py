@@ -4,7 +4,7 @@ That mode counts each connection that ends without a login (fail2ban 1.0.2, filt
 A ban outlasts a reboot.
 """
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 lazy from pytest_pveha.sim.world.core import Core
 
 _MAX_RETRY = 2

@@ -9,7 +9,7 @@ plane (``mkdir`` from two nodes at once, writes without quorum).
 import posixpath
 from dataclasses import replace
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world.model import FileEntry
 lazy from pytest_pveha.sim.world.core import Core
 lazy from pytest_pveha.sim.world.model import Node

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world.configs import NETWORK, config_of
 from pytest_pveha.sim.world.model import Guest, GuestProcess, Node
 lazy from pytest_pveha.sim.world.bonds import Bonds

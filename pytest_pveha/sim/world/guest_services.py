@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.spec import GuestServiceSpec
 from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.sim.world.model import Guest, GuestProcess

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import timedelta
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world import bridges, identities, migratable
 from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.sim.world.crowded_boots import CrowdedBoots

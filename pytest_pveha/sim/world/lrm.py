@@ -6,7 +6,7 @@ Sources: pve-ha-manager 5.2 (LRM.pm); measured on a PVE 9.1.9 control plane.
 
 from typing import TYPE_CHECKING
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world import versions
 from pytest_pveha.sim.world.daemon import Daemon
 from pytest_pveha.sim.world.model import Facts, Node

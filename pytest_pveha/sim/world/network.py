@@ -6,7 +6,7 @@ none. Sources: nft(8), iptables(8); ports: corosync.conf(5), mcastport plus link
 
 from dataclasses import dataclass, field
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world.traffic import Traffic
 lazy from pytest_pveha.sim.world.bonds import Bonds
 lazy from pytest_pveha.sim.world.core import Core

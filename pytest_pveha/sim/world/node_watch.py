@@ -7,7 +7,7 @@ PVE 9.1.9 control plane.
 
 from collections.abc import Mapping
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world.model import Facts, Node
 from pytest_pveha.sim.world.pmxcfs import agent_lock
 lazy from pytest_pveha.sim.world.daemon import Say

@@ -7,7 +7,7 @@ Sources: pve-cluster's pmxcfs, pve-ha-manager's Env/PVE2.pm; measured on PVE 9.1
 
 from copy import deepcopy
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world.model import Lock, Node, Store
 lazy from pytest_pveha.sim.world.core import Core
 

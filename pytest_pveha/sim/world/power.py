@@ -9,7 +9,7 @@ control plane).
 import uuid
 from functools import partial
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.spec import BmcSpec
 from pytest_pveha.sim.world.crm import Crm
 from pytest_pveha.sim.world.lrm import Lrm

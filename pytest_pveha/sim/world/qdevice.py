@@ -16,7 +16,7 @@ and in qdevices/ corosync-qdevice.c, qdevice-votequorum.c, qnetd-algo-lms.c, qne
 from collections.abc import Callable, Iterable
 from functools import partial
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world.model import Node
 lazy from pytest_pveha.sim.world.core import Core

@@ -11,7 +11,7 @@ switch_replication_job_target; Replication.pm), pve-manager 9.2 (API2/Replicatio
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim import calendar_event
 from pytest_pveha.sim.world.model import Facts, Guest, Node
 lazy from pytest_pveha.sim.world.cluster import Cluster

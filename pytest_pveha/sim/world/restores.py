@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import count
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.spec import GuestSpec
 from pytest_pveha.sim.world import identities, restore_access
 from pytest_pveha.sim.world.configs import CREATE, DISK, NETWORK, STUB, config_of, new_mac, new_uuid, with_new_mac

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import lru_cache, partial
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.spec import SERVED, StorageSpec
 from pytest_pveha.sim.world.lvm_devices import LvmDevices
 from pytest_pveha.sim.world.model import Guest, Node

@@ -10,7 +10,7 @@ from collections.abc import Generator, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world.daemons import Condition, Daemons, done
 from pytest_pveha.sim.world.files import FileTrouble

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 lazy from pytest_pveha.sim.world.core import Core
 
 if TYPE_CHECKING:

@@ -4,7 +4,7 @@ import marshal
 from functools import cached_property
 from typing import Any
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world.model import Facts, Guest, Node, PveTask, Report
 lazy from pytest_pveha.sim.world.cluster import Cluster
 

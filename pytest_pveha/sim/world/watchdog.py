@@ -4,7 +4,7 @@ If a client dies without closing, or the multiplexer itself dies or halts, only 
 pve-ha-manager's watchdog-mux.c; measured on a PVE 9.1.9 control plane: 68 s from the cut of the network.
 """
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world import versions
 lazy from pytest_pveha.sim.world.core import Core

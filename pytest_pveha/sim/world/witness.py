@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from copy import deepcopy
 from typing import Any
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world.model import Facts, Guest, Node, PveTask
 from pytest_pveha.sim.world.settings import settings_of, silent_sources
 from pytest_pveha.sim.world.storages import Storage

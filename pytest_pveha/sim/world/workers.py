@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world import identities, versions
 from pytest_pveha.sim.world.model import Facts, Node
 from pytest_pveha.sim.world.service import MAX_RESTART, MOVING

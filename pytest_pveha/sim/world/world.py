@@ -8,7 +8,7 @@ from functools import partial
 from http import HTTPStatus
 from random import Random
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.defects import Site, plant
 from pytest_pveha.sim.spec import MIGRATION_MIB, BmcSpec, GroupSpec, RuleSpec, SiteSpec
 from pytest_pveha.sim.timeline import Timeline

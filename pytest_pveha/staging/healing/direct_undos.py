@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import asdict, dataclass
 from functools import partial
 
-from pytest_pveha.clock import READ
-from pytest_pveha.errors import CantTell, HealFailed, NotMet, SiteError
+from pytest_pveha.base.clock import READ
+from pytest_pveha.base.errors import CantTell, HealFailed, NotMet, SiteError
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.mains import MainsCut

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.attribution import as_before_faults

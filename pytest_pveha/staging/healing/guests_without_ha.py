@@ -8,9 +8,9 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 
-from pytest_pveha.clock import READ, SECOND, Deadline
-from pytest_pveha.errors import HealFailed, SiteError
-from pytest_pveha.faults.repairs import Repair, Repairs
+from pytest_pveha.base.clock import READ, SECOND, Deadline
+from pytest_pveha.base.errors import HealFailed, SiteError
+from pytest_pveha.faults.repair_notes import Repair, Repairs
 from pytest_pveha.handles.cluster.cluster import MAX_WORKERS
 from pytest_pveha.handles.nodes import start_all, system
 from pytest_pveha.observe.observer import Observer, View

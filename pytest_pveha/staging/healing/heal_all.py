@@ -12,10 +12,11 @@ from pathlib import Path
 from typing import Protocol
 from urllib.parse import quote
 
-from pytest_pveha import linux
-from pytest_pveha.clock import Clock, LiveClock
-from pytest_pveha.errors import EvidenceError, HealFailed, PvehaError, SiteBusy, SiteError
-from pytest_pveha.extensions import load_usable
+from pytest_pveha.base import linux
+from pytest_pveha.base.clock import Clock, LiveClock
+from pytest_pveha.base.errors import EvidenceError, HealFailed, PvehaError, SiteBusy, SiteError
+from pytest_pveha.base.extensions import load_usable
+from pytest_pveha.base.sealed_folders import CHANGES
 from pytest_pveha.faults.safety.dead_man import STORE, DeadMen
 from pytest_pveha.faults.safety.runs_on_nodes import RunOnNodes, remembered
 from pytest_pveha.handles.change_log import ChangeLog
@@ -34,7 +35,6 @@ from pytest_pveha.handles.sim_client.process import attach
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage import timed_reads
 from pytest_pveha.inventory import InventoryFile, load
-from pytest_pveha.logbook.healer import take
 from pytest_pveha.logbook.journal import Journal, read
 from pytest_pveha.logbook.kinds import (
     ChangeLine,
@@ -51,11 +51,11 @@ from pytest_pveha.logbook.later_heals import changes_of_heals, read_with_heals
 from pytest_pveha.logbook.lease import Lease
 from pytest_pveha.logbook.open_runs import OpenRuns, open_runs, state_home, unheard
 from pytest_pveha.logbook.operator_questions import OperatorInbox
+from pytest_pveha.logbook.supervisor_log import take
 from pytest_pveha.logbook.upgrade.register import adopt_simulated_runs
 from pytest_pveha.observe.site_facts.renewals import unknown_certificates
 from pytest_pveha.staging.healing.heal_run import heal, run_id
 from pytest_pveha.terms.finding import Finding, in_words
-from pytest_pveha.terms.sealed import CHANGES
 
 Tell = Callable[[str], None]
 

@@ -6,7 +6,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha.errors import EvidenceError, HealFailed, Interrupted, PvehaError, SiteError
+from pytest_pveha.base.errors import EvidenceError, HealFailed, Interrupted, PvehaError, SiteError
 from pytest_pveha.faults.catalogue import from_plan, healing_class
 from pytest_pveha.faults.fault import Danger
 from pytest_pveha.faults.safety.dead_man import DeadMen

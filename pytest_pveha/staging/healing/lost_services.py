@@ -2,11 +2,11 @@
 
 from typing import Final
 
-from pytest_pveha.errors import HealFailed, SiteError
+from pytest_pveha.base.errors import HealFailed, SiteError
 from pytest_pveha.logbook.kinds import Note, OfferLine, Services
 from pytest_pveha.observe.boot_watch import BootWatch
-from pytest_pveha.observe.comparison import STEADY_AFTER_RESTART
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.offer_comparison import STEADY_AFTER_RESTART
 from pytest_pveha.observe.offers import Offer
 from pytest_pveha.terms.lists import listed
 

@@ -8,7 +8,7 @@ from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import ChangeLine, FaultPlan, NodeUpdate, Note, ProductionLine, RunOpen, SnapshotLine
 from pytest_pveha.logbook.open_runs import lost_offers, open_changes, open_faults, open_offers
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.routes import software_at_opening
+from pytest_pveha.observe.site_facts.migration_versions import software_at_opening
 from pytest_pveha.observe.state.attribution import keep_places
 from pytest_pveha.observe.state.before_a_fault import QUEUED
 from pytest_pveha.observe.state.healed_run import HealedRun

@@ -7,12 +7,12 @@ from functools import cache, partial
 from itertools import chain, islice
 from typing import NamedTuple
 
-from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import CantTell, HealFailed, NotMet, NotThere, SiteError
+from pytest_pveha.base.clock import READ, SECOND
+from pytest_pveha.base.errors import CantTell, HealFailed, NotMet, NotThere, SiteError
 from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.maintenance import LRM
 from pytest_pveha.faults.process import RESTART
-from pytest_pveha.faults.repairs import Repair, Repairs, note_repair
+from pytest_pveha.faults.repair_notes import Repair, Repairs, note_repair
 from pytest_pveha.handles.nodes import leftovers
 from pytest_pveha.logbook.kinds import Note
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
@@ -21,7 +21,7 @@ from pytest_pveha.observe.ha import PASSING, all_online, nobody_moves
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.progress import Recovery, migrations
 from pytest_pveha.observe.quorum import divided
-from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.observe.site_facts import migration_versions
 from pytest_pveha.observe.site_facts.agent_locks import cannot_start
 from pytest_pveha.observe.state import configuration
 from pytest_pveha.observe.state.attribution import HealTarget, as_before_faults, as_people_left_it, settings_as_left
@@ -374,7 +374,7 @@ class _Obstacles:
 
 def _against_route(observer: Observer, source: str, home: str) -> str:
     try:
-        why = routes.against(observer, source, home)
+        why = migration_versions.against(observer, source, home)
     except SiteError as error:
         why = str(error)
     return why and f"we move no guest to {home}, because {why}"

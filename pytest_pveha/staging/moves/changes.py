@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass
 from typing import Any, ClassVar, Final
 
-from pytest_pveha.errors import EvidenceError
+from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import ChangeLine, StageLine
 from pytest_pveha.staging.moves.held_settings import Held

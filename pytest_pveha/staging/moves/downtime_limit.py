@@ -3,7 +3,7 @@
 import math
 from collections.abc import Collection, Mapping
 
-from pytest_pveha.clock import SECOND, Clock
+from pytest_pveha.base.clock import SECOND, Clock
 
 
 class DowntimeLimit:

@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.observe.site_facts import migration_versions
 from pytest_pveha.staging.moves.changes import Moved
 from pytest_pveha.staging.moves.held_settings import Held
 from pytest_pveha.staging.moves.open_changes import OpenChanges
@@ -18,8 +18,8 @@ def barred_from_home(changes: OpenChanges, home: str) -> dict[str, str]:
     reasons: dict[str, str] = {}
     for node in sorted({*away.values()}):
         try:
-            now = routes.read_patiently(observer, node, home)
-            reasons[node] = routes.objection(node, home, now, observer.found_software)
+            now = migration_versions.read_patiently(observer, node, home)
+            reasons[node] = migration_versions.objection(node, home, now, observer.found_software)
         except SiteError as error:
             reasons[node] = str(error)
     return {sid: reasons[node] for sid, node in away.items() if reasons[node]}
@@ -31,9 +31,9 @@ def with_versions(observer: Observer, settings: Sequence[Held], home: str, other
     If ``home`` has older software than one of the ``others``, where its guests are, no timer may (``protects``).
     Otherwise a timer may, as long as the nodes have their present ``versions``.
     """
-    software = routes.read_patiently(observer, home, *others)
-    is_older = any(routes.objection(node, home, software, observer.found_software) for node in software)
-    versions = " ".join(f"{node}={packages[routes.MANAGER]}" for node, packages in software.items())
+    software = migration_versions.read_patiently(observer, home, *others)
+    is_older = any(migration_versions.objection(node, home, software, observer.found_software) for node in software)
+    versions = " ".join(f"{node}={packages[migration_versions.MANAGER]}" for node, packages in software.items())
     return [replace(held, protects=is_older, versions=versions) if held.moves_guests else held for held in settings]
 
 

@@ -4,8 +4,8 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.clock import READ, SECOND, Deadline
-from pytest_pveha.errors import CantTell, NotMet, SiteError
+from pytest_pveha.base.clock import READ, SECOND, Deadline
+from pytest_pveha.base.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles import programs
 from pytest_pveha.handles.backup.closed_network import connected_nics, port_of
 from pytest_pveha.handles.waiting_program import WaitingProgram

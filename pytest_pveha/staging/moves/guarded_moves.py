@@ -4,12 +4,12 @@ import math
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from pytest_pveha.clock import SECOND, heed_interrupt
+from pytest_pveha.base.clock import SECOND, heed_interrupt
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.logbook.kinds import AuditLine, Note, Seen
 from pytest_pveha.observe.copies import BOOTS
 from pytest_pveha.observe.progress import STALLED
-from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.observe.site_facts import migration_versions
 from pytest_pveha.staging.moves import planned_moves
 from pytest_pveha.staging.moves.changes import Created, Moved, Silent, Stopped
 from pytest_pveha.staging.moves.held_settings import Held, hold, out_of_ha, release
@@ -28,7 +28,7 @@ FIRST_SETTLES = 20.0
 SETTLES = 10.0
 """Seconds for which the first production guest of a route must work on its new node, and any other guest."""
 
-_Ends = dict[str, routes.Software]
+_Ends = dict[str, migration_versions.Software]
 """The two nodes of a route → their software."""
 
 
@@ -311,12 +311,12 @@ class GuardedMoves:
         """Return those of ``others`` whose software lets a guest migrate there and back, each with both ends."""
         if not others:
             return {}
-        software = routes.read_patiently(self._observer, node, *others)
+        software = migration_versions.read_patiently(self._observer, node, *others)
         at_opening = self._observer.found_software
-        managers = {name: packages[routes.MANAGER] for name, packages in software.items()}
+        managers = {name: packages[migration_versions.MANAGER] for name, packages in software.items()}
 
         def is_open(other: str) -> bool:
-            is_older = routes.objection(node, other, software, at_opening) or routes.objection(
+            is_older = migration_versions.objection(node, other, software, at_opening) or migration_versions.objection(
                 other, node, software, at_opening
             )
             return not is_older and not one_way(managers, node, other)

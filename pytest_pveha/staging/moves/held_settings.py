@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import Rules
 from pytest_pveha.handles.cluster.ha_homes import rightful, together
 from pytest_pveha.handles.shell import ShellLine, all_of, each_of, piped, quote

@@ -4,15 +4,15 @@ from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from typing import NamedTuple
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, NotMet, SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import CantTell, NotMet, SiteError
+from pytest_pveha.base.passes import in_parallel, one_pass
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.busy_agents import LONGEST_BUSY, AgentBusy
 from pytest_pveha.observe.condition import Condition, wait_until
-from pytest_pveha.observe.freezes import LONGEST_BUSY, AgentBusy
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import in_parallel, one_pass
-from pytest_pveha.staging.moves.colleagues import interrupted_on_purpose
+from pytest_pveha.staging.moves.changes_by_others import interrupted_on_purpose
 from pytest_pveha.staging.moves.liveness import AT_WORK, DiskActivity, learn
 from pytest_pveha.staging.moves.move_watch import SELDOM, MoveWatch
 from pytest_pveha.staging.moves.planned_moves import PlannedMove

@@ -6,18 +6,18 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
-from pytest_pveha.clock import READ, Deadline
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import READ, Deadline
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import in_parallel
 from pytest_pveha.handles.guests.application import Host
 from pytest_pveha.handles.network.link_latency import echoes
-from pytest_pveha.handles.network.services import is_mac
+from pytest_pveha.handles.network.used_servers import is_mac
+from pytest_pveha.observe.busy_agents import AgentBusy, despite_freeze
 from pytest_pveha.observe.failover.evacuation import Evacuation
-from pytest_pveha.observe.freezes import AgentBusy, despite_freeze
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.second_try import with_second_try
 from pytest_pveha.observe.watchers.agents import AgentProbe
 from pytest_pveha.observe.watchers.slow_probes import SlowProbe, slow_probes
-from pytest_pveha.passes import in_parallel
 from pytest_pveha.terms.guest_id import GuestId
 
 ADDRESSES = 4

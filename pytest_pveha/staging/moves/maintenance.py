@@ -6,8 +6,8 @@ The mode outlasts reboots and daemons' restarts. Sources: pve-ha-manager 5.2, Ma
 from collections.abc import Callable
 from dataclasses import replace
 
-from pytest_pveha.clock import Clock, heed_interrupt
-from pytest_pveha.errors import CantTell, NotMet, SiteError
+from pytest_pveha.base.clock import Clock, heed_interrupt
+from pytest_pveha.base.errors import CantTell, NotMet, SiteError
 from pytest_pveha.faults.maintenance import ask_master
 from pytest_pveha.faults.process import RESTART
 from pytest_pveha.handles.cluster.cluster import Manager

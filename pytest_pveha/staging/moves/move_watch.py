@@ -2,13 +2,13 @@
 
 from dataclasses import replace
 
-from pytest_pveha.clock import READ, SECOND, Deadline, Instant
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import READ, SECOND, Deadline, Instant
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow, GuestState, RecentTask
 from pytest_pveha.handles.guests.guest_system import BOOTED, system_state
-from pytest_pveha.observe.freezes import AgentBusy
+from pytest_pveha.observe.busy_agents import AgentBusy
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.staging.moves.colleagues import interrupted_on_purpose
+from pytest_pveha.staging.moves.changes_by_others import interrupted_on_purpose
 from pytest_pveha.staging.moves.liveness import AT_WORK, DiskActivity
 from pytest_pveha.staging.moves.planned_moves import PlannedMove
 from pytest_pveha.terms.durations import length

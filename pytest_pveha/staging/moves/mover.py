@@ -5,8 +5,8 @@ from collections.abc import Callable, Hashable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from pytest_pveha.clock import READ, SECOND, Deadline, heed_interrupt
-from pytest_pveha.errors import CantTell, NotMet, ProtocolError, SiteError, Unreachable
+from pytest_pveha.base.clock import READ, SECOND, Deadline, heed_interrupt
+from pytest_pveha.base.errors import CantTell, NotMet, ProtocolError, SiteError, Unreachable
 from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.cluster.cluster import GuestRow, HaService, Manager, RecentTask
@@ -14,7 +14,7 @@ from pytest_pveha.observe import progress
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.observe.site_facts import migration_versions
 from pytest_pveha.observe.site_facts.agent_locks import cannot_start
 from pytest_pveha.observe.watchers.cluster_tasks import first_failure
 from pytest_pveha.staging.moves import container_move
@@ -282,7 +282,7 @@ class Mover:
         starts_anew = step == "migrates" or GuestId.of(row.sid).is_container  # "migrates" is the offline step
         if goal.rescue and starts_anew:
             return ""
-        return routes.against(self._observer, row.node, goal.node)
+        return migration_versions.against(self._observer, row.node, goal.node)
 
     def _send(self, row: GuestRow, step: str, target: str) -> None:
         """Send the request for that step to the site, without waiting for its effect."""

@@ -3,12 +3,12 @@
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.logbook.kinds import ChangeLine
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.moves.changes import Change, line_of, name_of
-from pytest_pveha.staging.moves.timers import Timers
+from pytest_pveha.staging.moves.undo_timers import Timers
 from pytest_pveha.terms.refusals import NO_UNDO, refusal
 
 

@@ -5,7 +5,7 @@ Like an undo, each is in the journal before its stop. So a heal or a later run c
 
 from dataclasses import replace
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.logbook.kinds import AuditLine, OfferLine, Services
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.moves.move_watch import DRIFT, SLACK

@@ -6,12 +6,12 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from pytest_pveha.errors import CantTell, NotMet, SiteError
+from pytest_pveha.base.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles.cluster import migration
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.guests import guest_process
 from pytest_pveha.handles.network import nic_load
-from pytest_pveha.handles.network.ring_cards import RingWiring, wiring
+from pytest_pveha.handles.network.underlying_nics import RingWiring, wiring
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until

@@ -11,7 +11,7 @@ from dataclasses import replace
 from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import ChangeLine
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.observe.site_facts import migration_versions
 from pytest_pveha.staging.moves.changes import name_of
 from pytest_pveha.staging.moves.held_settings import Held, rebalancing_off, scheduling
 from pytest_pveha.staging.moves.open_changes import OpenChanges
@@ -37,8 +37,8 @@ def is_left_off(lines: Iterable[Line]) -> bool:
 
 def versions_differ(observer: Observer) -> bool:
     """Return whether a node has older software than another. Raises SiteError."""
-    software = routes.read_patiently(observer, *observer.site.nodes.names)
-    return len({tuple(routes.age(packages)) for packages in software.values()}) > 1
+    software = migration_versions.read_patiently(observer, *observer.site.nodes.names)
+    return len({tuple(migration_versions.age(packages)) for packages in software.values()}) > 1
 
 
 def inherit(observer: Observer) -> None:

@@ -6,17 +6,17 @@ from dataclasses import dataclass, replace
 from ipaddress import ip_interface
 from typing import Final
 
-from pytest_pveha.clock import SECOND, Deadline
-from pytest_pveha.errors import CantTell, NotMet, SiteError
+from pytest_pveha.base.clock import SECOND, Deadline
+from pytest_pveha.base.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow
-from pytest_pveha.handles.network.services import Cards
+from pytest_pveha.handles.network.used_servers import Cards
 from pytest_pveha.logbook.kinds import OfferLine
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.boot_watch import BootWatch
-from pytest_pveha.observe.comparison import STEADY
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.failover.mobility import would_stay_down
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.offer_comparison import STEADY
 from pytest_pveha.observe.offers import Offer, read_offer
 from pytest_pveha.observe.state.addresses import floated_away
 from pytest_pveha.staging.moves.open_offers import keep_open, new_line, running_again, settle

@@ -5,15 +5,15 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
-from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.errors import CantTell, NotMet, SiteError
+from pytest_pveha.base.clock import READ, SECOND
+from pytest_pveha.base.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles.node import JournalLine, Node
 from pytest_pveha.handles.nodes.logs import searched_journal
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.audits.logs import RING_NEWS
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.failover.evacuation import Evacuation
-from pytest_pveha.observe.logs.news import HEADLINES, Headline, quoted, search_options
+from pytest_pveha.observe.logs.bad_log_lines import HEADLINES, Headline, quoted, search_options
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.progress import STALLED
 from pytest_pveha.observe.second_try import with_second_try

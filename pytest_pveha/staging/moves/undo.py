@@ -9,8 +9,9 @@ from dataclasses import replace
 from functools import partial
 from itertools import groupby
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, HealFailed, NotMet, SiteError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import CantTell, HealFailed, NotMet, SiteError
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.kinds import ChangeLine
@@ -18,10 +19,9 @@ from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, keep_trying, wait_until
 from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import one_pass
 from pytest_pveha.staging.moves import maintenance, rebalancing
 from pytest_pveha.staging.moves.changes import Change, Created, Maintained, Moved, Silent, Stopped, Unproven
-from pytest_pveha.staging.moves.colleagues import (
+from pytest_pveha.staging.moves.changes_by_others import (
     has_failed_back,
     interrupted_on_purpose,
     placed_by_others,

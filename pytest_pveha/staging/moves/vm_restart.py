@@ -7,7 +7,7 @@ HA ignores the VM meanwhile, because its own relocation stops a VM by force that
 from collections.abc import Callable
 from dataclasses import replace
 
-from pytest_pveha.clock import heed_interrupt
+from pytest_pveha.base.clock import heed_interrupt
 from pytest_pveha.logbook.kinds import ChangeLine
 from pytest_pveha.staging.moves.first_arp import FirstArp
 from pytest_pveha.staging.moves.guarded_moves import GuardedMoves, MoveTrouble

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.failover import memory

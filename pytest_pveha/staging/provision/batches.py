@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from pytest_pveha.clock import heed_interrupt
-from pytest_pveha.errors import NotMet, ProtocolError, SiteError
+from pytest_pveha.base.clock import heed_interrupt
+from pytest_pveha.base.errors import NotMet, ProtocolError, SiteError
 from pytest_pveha.handles import programs, transcript
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, never, no, yes

@@ -8,7 +8,8 @@ from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 
-from pytest_pveha.errors import CantTell, NotMet, ProtocolError, SiteError
+from pytest_pveha.base.errors import CantTell, NotMet, ProtocolError, SiteError
+from pytest_pveha.base.passes import no_pass, one_pass
 from pytest_pveha.handles.guests.agent import AgentAway
 from pytest_pveha.handles.guests.guest_system import run_program
 from pytest_pveha.handles.site import Site
@@ -18,7 +19,6 @@ from pytest_pveha.observe.answer import Answer, never, no, yes
 from pytest_pveha.observe.condition import Condition, each_of, wait_until
 from pytest_pveha.observe.copies import BOOTS
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import no_pass, one_pass
 from pytest_pveha.staging.provision import disk_image
 from pytest_pveha.staging.provision.batches import ASKING, Batch, Command, flags, patience, run_all
 from pytest_pveha.staging.provision.own_guest import CONTENT_FILE, OwnGuest, backup_changes, volumes_in

@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
-from pytest_pveha.clock import Deadline
+from pytest_pveha.base.clock import Deadline
 from pytest_pveha.handles import programs
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote

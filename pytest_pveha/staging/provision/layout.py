@@ -8,7 +8,8 @@ from dataclasses import replace
 from itertools import islice
 from typing import NamedTuple
 
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.base.errors import PreflightRefused, SiteError
+from pytest_pveha.base.passes import in_parallel, one_pass
 from pytest_pveha.handles.cluster import next_id
 from pytest_pveha.handles.guests import machine_types
 from pytest_pveha.handles.guests.guest_devices import hardware
@@ -18,7 +19,6 @@ from pytest_pveha.handles.storage.storages import Defined, StorageOnNode
 from pytest_pveha.inventory.own_guests import OwnGuests
 from pytest_pveha.observe.ceph_facts.ceph_clients import ceph_storages
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
-from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.staging.provision import disk_image
 from pytest_pveha.staging.provision.own_guest import MIB, TAG
 from pytest_pveha.staging.provision.own_guest import OwnGuest as OwnGuest

@@ -4,11 +4,11 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
 from functools import cache
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import in_parallel
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, Defined, owners
 from pytest_pveha.observe.site_facts.free_numbers import places, vacant
-from pytest_pveha.passes import in_parallel
 from pytest_pveha.staging.provision.own_guest import MARK
 
 LISTING = 60.0

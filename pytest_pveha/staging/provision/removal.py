@@ -10,7 +10,8 @@ from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass
 from functools import cached_property
 
-from pytest_pveha.errors import CantTell, HealFailed, NotMet, SiteError
+from pytest_pveha.base.errors import CantTell, HealFailed, NotMet, SiteError
+from pytest_pveha.base.passes import no_pass, one_pass
 from pytest_pveha.handles.backup.restored_guests import UNUSED
 from pytest_pveha.handles.cluster.cluster import FRESH, GuestRow, Manager, RecentTask, Rules
 from pytest_pveha.handles.guests.guest_devices import hardware
@@ -22,7 +23,6 @@ from pytest_pveha.observe import progress
 from pytest_pveha.observe.answer import Answer, never, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import no_pass, one_pass
 from pytest_pveha.staging.provision.batches import ASKING, AT_ONCE, FOLDERS, Batch, BatchState, Command, patience
 from pytest_pveha.staging.provision.own_guest import OwnGuest, volumes_in
 from pytest_pveha.staging.provision.ownership import LISTING, StoredVolume, has_mark, volumes_at, volumes_on

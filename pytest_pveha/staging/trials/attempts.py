@@ -6,7 +6,7 @@ A run and a heal both use these, so that they bring guests home on the same term
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.judge.trials import BROKE_OFF, findings
 from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.staging.trials.trial_run import TROUBLES, TrialRun, told

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterable, Mapping
 
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.handles.guests.guest_devices import Hardware, hardware
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.kinds import Trial
-from pytest_pveha.passes import one_pass
 from pytest_pveha.staging.trials.originals import kinds_in_use
 from pytest_pveha.staging.trials.own_vlans import with_own_vlans
 from pytest_pveha.staging.trials.survey import TrialSurvey

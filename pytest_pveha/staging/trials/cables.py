@@ -5,10 +5,10 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple, Self
 
-from pytest_pveha.errors import NoEffect, NotMet
+from pytest_pveha.base.errors import NoEffect, NotMet
 from pytest_pveha.handles.network import bonds
 from pytest_pveha.handles.network.bonds import Bond
-from pytest_pveha.handles.network.ring_cards import RingWiring
+from pytest_pveha.handles.network.underlying_nics import RingWiring
 from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until

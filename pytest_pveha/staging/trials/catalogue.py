@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from importlib import import_module
 from pkgutil import iter_modules
 
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.kinds import Trial
-from pytest_pveha.passes import one_pass
 from pytest_pveha.staging import trials
 from pytest_pveha.staging.trials.survey import TrialSurvey
 from pytest_pveha.staging.trials.trial import PlannedTrial

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import ClassVar, Final, Self
 
-from pytest_pveha.errors import ProtocolError, SiteError, Unreachable
+from pytest_pveha.base.errors import ProtocolError, SiteError, Unreachable
 from pytest_pveha.handles import programs
 from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.answer import Answer, no, yes

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from pytest_pveha.errors import CantTell, NotMet, SiteError, Unreachable
+from pytest_pveha.base.errors import CantTell, NotMet, SiteError, Unreachable
 from pytest_pveha.handles.guests.agent import AgentAway
 from pytest_pveha.handles.guests.guest_system import run_program
 from pytest_pveha.logbook.kinds import Trial

@@ -8,13 +8,13 @@ from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Interface
 from typing import Final, NamedTuple
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.handles.cluster.cluster import Rules
 from pytest_pveha.handles.guests import guest_process
 from pytest_pveha.handles.guests.guest_devices import WIDEST_TRUNK, Hardware, NicLink, hardware
 from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.failover.placement import after_one_failure
-from pytest_pveha.passes import one_pass
 from pytest_pveha.staging.trials.own_vlans import with_own_vlans
 from pytest_pveha.staging.trials.survey import TrialSurvey
 from pytest_pveha.staging.trials.unused_networks import unused_networks

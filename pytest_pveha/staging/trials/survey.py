@@ -4,14 +4,14 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from functools import cached_property
 
+from pytest_pveha.base.passes import in_parallel, one_pass
 from pytest_pveha.handles.guests.guest_devices import Hardware, hardware
-from pytest_pveha.handles.network import ring_cards
+from pytest_pveha.handles.network import underlying_nics
 from pytest_pveha.handles.nodes import software
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
-from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.staging.provision import disk_image, layout
 from pytest_pveha.staging.provision.own_guest import MARK, TAG, OwnGuest
 from pytest_pveha.terms.guest_id import GuestId
@@ -56,8 +56,8 @@ class TrialSurvey:
         return {sid: config for sid, config in configs.items() if config and MARK not in config.get("description", "")}
 
     @cached_property
-    def wiring(self) -> dict[str, ring_cards.RingWiring]:
-        return self.site.nodes.each(ring_cards.wiring)
+    def wiring(self) -> dict[str, underlying_nics.RingWiring]:
+        return self.site.nodes.each(underlying_nics.wiring)
 
     @property
     def avoided_bridges(self) -> tuple[str, ...]:

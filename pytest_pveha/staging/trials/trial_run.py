@@ -3,12 +3,12 @@
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, Protocol
 
-from pytest_pveha.errors import CantTell, NotMet, PreflightRefused, SiteError
+from pytest_pveha.base.errors import CantTell, NotMet, PreflightRefused, SiteError
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.handles.network.bonds import Bond
 from pytest_pveha.logbook.kinds import Note, Trial
 from pytest_pveha.observe.condition import wait_until
 from pytest_pveha.observe.progress import STALLED
-from pytest_pveha.passes import one_pass
 from pytest_pveha.staging.moves.changes import Created
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.provision import creation, layout

@@ -8,20 +8,20 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha.faults import shaping
+from pytest_pveha.faults import traffic_shaping
 from pytest_pveha.faults.safety.dead_man import STORE
 from pytest_pveha.handles.cluster.cluster_lease import lease_holder
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.network import bonds
 from pytest_pveha.handles.sim_client.process import attach, runtime_directory
 from pytest_pveha.inventory import load
-from pytest_pveha.logbook.healer import LOG
 from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.later_heals import read_with_heals
 from pytest_pveha.logbook.open_runs import open_faults
+from pytest_pveha.logbook.supervisor_log import LOG
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import Snapshot, differences, take, take_with_retries
-from pytest_pveha.readiness.silent import each_node_asked
+from pytest_pveha.readiness.silent_nodes import each_node_asked
 from pytest_pveha.readiness.storage_paths import paths_work
 from pytest_pveha.run.ready_checks import ask_readiness
 from pytest_pveha.staging.healing.heal_all import heal_site
@@ -139,7 +139,7 @@ def left_on(observer: Observer) -> list[str]:
         found += [f"{node.name}: {unit}" for unit in node.units.listed("pveha-*", deadline)]
         tables = node.command(deadline, "nft", "list", "tables").splitlines()
         found += [f"{node.name}: {table}" for table in tables if "pveha" in table]
-        found += [f"{node.name}: {device}" for device in shaping.devices(node, deadline)]
+        found += [f"{node.name}: {device}" for device in traffic_shaping.devices(node, deadline)]
         found += [f"{node.name}: a stream"] * ("# pveha-" in node.command(deadline, "ps", "-eww", "-o", "args="))
         found += [f"{node.name}: timed reads"] * ("pveha-reads" in node.disk.names("/run", deadline))
         for bond in bonds.bonds(node, deadline):

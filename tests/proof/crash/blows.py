@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha.errors import Unrecorded
+from pytest_pveha.base.errors import Unrecorded
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.wire.pve_api import PveApi
 from pytest_pveha.logbook.journal import Journal, Line

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.observe.state.snapshot import Snapshot
 
 AT_ONCE = 5.0

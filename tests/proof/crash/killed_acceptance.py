@@ -19,7 +19,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from pytest_pveha.logbook.healer import LOG
+from pytest_pveha.logbook.supervisor_log import LOG
 from pytest_pveha.sim.world.world import World
 from tests import oracle
 from tests.oracle import signed_record

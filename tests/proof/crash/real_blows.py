@@ -5,8 +5,8 @@ import os
 import select
 from pathlib import Path
 
-from pytest_pveha import linux
-from pytest_pveha.logbook.healer import LOG
+from pytest_pveha.base import linux
+from pytest_pveha.logbook.supervisor_log import LOG
 from tests import oracle
 from tests.proof.crash.aftermath import Struck, baton
 from tests.proof.crash.cells import Cell

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.observe.state.snapshot import Snapshot
 from tests.proof.crash import forked_blows
 from tests.proof.crash.cells import Cell, matrix

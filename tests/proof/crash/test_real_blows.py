@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import EvidenceError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.handles.wire import ipmi
 from pytest_pveha.observe.state.snapshot import differences, take
 from pytest_pveha.staging.healing import heal_run

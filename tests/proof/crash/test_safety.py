@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 from ruamel.yaml import YAML
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteBusy
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteBusy
 from pytest_pveha.faults.safety.dead_man import STORE, DeadMen
 from pytest_pveha.faults.safety.runs_on_nodes import ask_to_stop, remembered
 from pytest_pveha.handles.cluster.cluster_lease import ClusterLease, break_lease, lease_holder, seconds_left
@@ -346,7 +346,7 @@ class _Beside:
         self._inventory = inventory
 
     def __enter__(self) -> Site:
-        from pytest_pveha.clock import LiveClock
+        from pytest_pveha.base.clock import LiveClock
 
         embedded = attach(load(self._inventory))
         assert embedded is not None
@@ -374,7 +374,7 @@ def test_an_undo_that_cannot_be_kept_by_a_majority_refuses_the_fault(here: Place
     embedded = start(load(inventory))
     clock = embedded.clock()
     site = connect(embedded.inventory, clock)
-    from pytest_pveha.errors import PreflightRefused
+    from pytest_pveha.base.errors import PreflightRefused
 
     try:
         with pytest.raises(

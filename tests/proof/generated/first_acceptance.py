@@ -9,7 +9,7 @@ from typing import Any
 
 from ruamel.yaml import YAML
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world.model import Guest
 from pytest_pveha.sim.world.world import World
 from tests.oracle import signed_record

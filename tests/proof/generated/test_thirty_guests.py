@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.logbook.journal import read
 from tests.proof.mutants.test_regressions import play
 from tests.support import whole_run

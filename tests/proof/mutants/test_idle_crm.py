@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Instant
+from pytest_pveha.base.clock import SECOND, Instant
 from pytest_pveha.handles.cluster.cluster import NOBODY, Exchange, HaService, Lrm
 from tests.support import whole_run
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.faults.safety.objections.codes import CAUSES
 from pytest_pveha.sim.defects import DEFECTS
 from pytest_pveha.sim.defects.definition import Catch

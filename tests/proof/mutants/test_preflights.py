@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused, SiteDirty, UnsafeTarget
+from pytest_pveha.base.errors import PreflightRefused, SiteDirty, UnsafeTarget
 from pytest_pveha.faults.bonds import BondMemberLoss
 from pytest_pveha.faults.crash import DaemonKilled, KernelCrash
 from pytest_pveha.faults.fault import Fault
@@ -481,8 +481,10 @@ ELSEWHERE = {
     "::test_a_fault_that_may_lock_us_out_is_refused_unless_the_timers_around_it_can_wait",
     "restarted_guests.py:before": "tests/simulated/staging/moves/test_restarts.py"
     "::test_no_fault_crashes_a_guest_whose_running_service_isnt_enabled",
-    "present.py:look_between_runs": f"{BESIDE}::test_no_record_is_written_during_a_run",
-    "present.py:_refuse_beside_another_run": f"{BESIDE}::test_only_a_living_run_of_another_process_holds_the_cluster",
+    "read_present_site.py:look_between_runs": f"{BESIDE}::test_no_record_is_written_during_a_run",
+    "read_present_site.py:_refuse_beside_another_run": (
+        f"{BESIDE}::test_only_a_living_run_of_another_process_holds_the_cluster"
+    ),
     "closed_network.py:closed_network": f"{CLOSED}::test_there_is_no_closed_network_without_a_guest_for_the_consent",
     "closed_network.py:preflight": f"{CLOSED}::test_a_link_with_our_name_is_never_adopted",
     "copies.py: has locked the backup": f"{CLOSED}::test_a_backup_that_a_sync_has_locked_isnt_called_broken",
@@ -517,7 +519,7 @@ ELSEWHERE = {
     "stage.py:_checkpoint": f"{MOVES}::test_the_loss_of_another_node_ends_the_moves_and_is_a_finding",
     "stage.py:_plan_evacuation": f"{MOVES}::test_nothing_moves_without_consent",
     "open_changes.py:_copy_to_nodes": f"{UNDOS}::test_nothing_is_changed_if_the_nodes_cannot_keep_its_undo",
-    "departure.py: couldn't be emptied": f"{SPARED}::test_a_failed_migration_refuses_the_fault",
+    "emptying.py: couldn't be emptied": f"{SPARED}::test_a_failed_migration_refuses_the_fault",
     **dict.fromkeys(
         ("storage.py: is down already", "storage.py:storage_cut"), f"{SAN}::test_a_cut_that_would_do_harm_is_refused"
     ),

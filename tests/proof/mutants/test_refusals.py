@@ -10,7 +10,7 @@ from unittest import mock
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused, ProtocolError
+from pytest_pveha.base.errors import PreflightRefused, ProtocolError
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.network import cut_links
@@ -20,7 +20,7 @@ from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storage_server import served
-from pytest_pveha.inventory.people import FAULT_KINDS
+from pytest_pveha.inventory.responsibility import FAULT_KINDS
 from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.run import guard
 from pytest_pveha.scenario.destructive_marker import Declared

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.errors import DeadManFired, HarmSeen, Interrupted, PreflightRefused, UnsafeTarget
+from pytest_pveha.base.errors import DeadManFired, HarmSeen, Interrupted, PreflightRefused, UnsafeTarget
 from pytest_pveha.faults import power
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.faults.maintenance import Maintenance
@@ -18,7 +18,7 @@ from tests.proof.safeguards.scenario_kit import scenario_of
 from tests.simulated.plugin.test_production import CONSENT
 from tests.simulated.staging.moves.night_kit import HOME, Night, guest
 from tests.support.fake_site import NOW, fake_observer, state
-from tests.unit.observe.test_identity import board
+from tests.unit.observe.test_bmc_identity import board
 
 GRANTED = CONSENT | {"cluster": "orcl", "faults": ["maintenance", "test-guests"]}
 

@@ -7,26 +7,26 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import AuthRefused, SiteBusy, SiteDirty
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import AuthRefused, SiteBusy, SiteDirty
+from pytest_pveha.base.passes import Pass, once_per_pass
 from pytest_pveha.inventory import load
-from pytest_pveha.inventory.people import Consent
+from pytest_pveha.inventory.responsibility import Consent
 from pytest_pveha.logbook.lease import Lease
 from pytest_pveha.logbook.open_runs import open_runs
-from pytest_pveha.passes import Pass, once_per_pass
 from pytest_pveha.results.history import History
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.cluster_hold import ClusterHold
 from pytest_pveha.run.plan import PlanScene
 from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.run import Run
-from pytest_pveha.run.selection.hazards import UNSAFE_AFTER, EarlierResult
+from pytest_pveha.run.selection.cancellations import UNSAFE_AFTER, EarlierResult
 from pytest_pveha.run.site_access import SiteAccess
 from pytest_pveha.run.stop_requests import WINDOW_END, StopRequests
 from tests.support.fake_site import fake
 from tests.support.provision_kit import Played
 from tests.support.whole_run import ROOT
-from tests.unit.run.selection.test_hazards import NODE, REBOOT, found
+from tests.unit.run.selection.test_cancellations import NODE, REBOOT, found
 
 INVENTORY = ROOT / "inventories" / "sim-3node.yml"
 

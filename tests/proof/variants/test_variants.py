@@ -12,8 +12,8 @@ import pytest
 
 from pytest_pveha.hooks import fixtures
 from pytest_pveha.inventory.load import load
-from pytest_pveha.judge.gathering import gather
-from pytest_pveha.judge.recorded import left_out
+from pytest_pveha.judge.lines_to_records import gather
+from pytest_pveha.judge.recorded_findings import left_out
 from pytest_pveha.run import site_checks
 from pytest_pveha.run.selection.needs import not_applicable, unprovable
 from pytest_pveha.scenario import site_ceph, site_guests, site_nodes, site_ring

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.faults.backup_restore import chosen, planned
 from pytest_pveha.faults.closed_network import ClosedNetwork, closed_network
 from pytest_pveha.handles.backup import job_exclusions

@@ -5,8 +5,8 @@ from dataclasses import asdict, replace
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.faults.backup_restore import GuestRestored, guest_restored
 from pytest_pveha.faults.catalogue import from_plan
 from pytest_pveha.faults.verbs import Faults

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import HealFailed
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import HealFailed
 from pytest_pveha.handles.cluster.cluster_lease import break_lease, lease_holder
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.process import attach

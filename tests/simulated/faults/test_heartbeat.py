@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.errors import DeadManFired, PreflightRefused, SiteError
+from pytest_pveha.base.errors import DeadManFired, PreflightRefused, SiteError
 from pytest_pveha.faults.crash import KernelCrash
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.network import Partition

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from ruamel.yaml import YAML
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import HealFailed, Interrupted, NoEffect, PreflightRefused, ProtocolError, Unreachable
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import HealFailed, Interrupted, NoEffect, PreflightRefused, ProtocolError, Unreachable
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.peer_power_cut import PowerCutByPeer
 from pytest_pveha.faults.power import PowerCut

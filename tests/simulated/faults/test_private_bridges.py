@@ -2,9 +2,9 @@
 
 import pytest
 
+from pytest_pveha.base.passes import one_pass
 from pytest_pveha.logbook.kinds import RecoveryTimes
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
-from pytest_pveha.passes import one_pass
 from pytest_pveha.run.forecast.outlook import outlook
 from tests.support.provision_kit import Played
 

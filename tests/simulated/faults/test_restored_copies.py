@@ -5,7 +5,7 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.errors import NotMet, PreflightRefused, ProtocolError
+from pytest_pveha.base.errors import NotMet, PreflightRefused, ProtocolError
 from pytest_pveha.faults.backup_restore import GuestRestored, chosen, planned
 from pytest_pveha.faults.catalogue import from_plan
 from pytest_pveha.handles.backup.backups import Backups

@@ -13,7 +13,7 @@ from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.logbook.kinds import RecoveryTimes
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.node_shares import NodeShares, ServedMount, node_shares
-from pytest_pveha.readiness.services import lifelines
+from pytest_pveha.readiness.self_dependencies import lifelines
 from pytest_pveha.run.forecast.outlook import outlook
 from pytest_pveha.run.forecast.what_if import what_if
 from tests.support.fake_site import guest

@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from pytest_pveha.api import shell_fault
-from pytest_pveha.errors import NoEffect, PreflightRefused, UnsafeTarget, UsageError
+from pytest_pveha.base.errors import NoEffect, PreflightRefused, UnsafeTarget, UsageError
 from pytest_pveha.faults.catalogue import FAULTS, Faults, from_plan
 from pytest_pveha.faults.fault import about
 from pytest_pveha.logbook.open_runs import open_faults

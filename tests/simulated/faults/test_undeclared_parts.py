@@ -5,14 +5,14 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_pveha.errors import ProtocolError, SiteError, Unreachable
+from pytest_pveha.base.errors import ProtocolError, SiteError, Unreachable
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.dry_run import NOTHING, DryRun
 from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.handles.guests.guest import Guests, Nodes
 from pytest_pveha.handles.site_parts import SiteParts
-from pytest_pveha.handles.storage.on_nodes import storages_on_nodes
 from pytest_pveha.handles.storage.storages import Defined
+from pytest_pveha.handles.storage.storages_on_nodes import storages_on_nodes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.needed_services import storage_servers
 from pytest_pveha.observe.site_facts.node_shares import NodeShares, ServedMount

@@ -5,8 +5,8 @@ from typing import cast
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Deadline, LiveClock
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.base.clock import SECOND, Deadline, LiveClock
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.handles.cluster import configuration
 from pytest_pveha.handles.guests.agent import AgentAway, Container
 from pytest_pveha.handles.guests.guest import Nodes

@@ -8,10 +8,10 @@ from typing import Any, cast
 
 import pytest
 
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.cli.describe.draft import Draft
-from pytest_pveha.cli.describe.source import Source
+from pytest_pveha.cli.describe.site_access import Source
 from pytest_pveha.cli.describe.storage_blocks import replication
-from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.storage.replication import Job, Replication
 from pytest_pveha.handles.wire.pve_api import PveApi
 from pytest_pveha.sim.world.world import World

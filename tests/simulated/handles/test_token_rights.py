@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_pveha.errors import AuthRefused
+from pytest_pveha.base.errors import AuthRefused
 from pytest_pveha.faults.restore_allowed import not_restorable
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.handles.node import ClockOffset

@@ -10,7 +10,7 @@ import pytest
 from ruamel.yaml import YAML
 
 from pytest_pveha.acceptance.concessions import _changes
-from pytest_pveha.errors import AuthRefused, InventoryError
+from pytest_pveha.base.errors import AuthRefused, InventoryError
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.inventory.consent import price_refusal
 from pytest_pveha.inventory.objectives import as_json

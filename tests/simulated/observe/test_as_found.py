@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.faults.safety.objections.manager import SETTLED
 from pytest_pveha.handles.wire.bmc import PowerCommand
 from pytest_pveha.observe import ha, upkeep

@@ -6,11 +6,11 @@ from typing import Any, cast
 
 import pytest
 
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.cli.describe.access import Access
 from pytest_pveha.cli.describe.draft import Draft
-from pytest_pveha.cli.describe.source import Source
+from pytest_pveha.cli.describe.site_access import Source
 from pytest_pveha.cli.describe.storage_blocks import backup
-from pytest_pveha.errors import Unreachable
 from pytest_pveha.handles.cluster.cluster import BackupJob
 from pytest_pveha.handles.wire.pve_api import Reply
 from pytest_pveha.observe.condition import ask

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.process import start
 from pytest_pveha.inventory import load

@@ -15,7 +15,7 @@ from pytest_pveha.observe.answer import wrong, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.placement import by_the_rules
 from pytest_pveha.readiness.checks import checks_about
-from pytest_pveha.readiness.placed import Places, wherever_allowed
+from pytest_pveha.readiness.possible_nodes import Places, wherever_allowed
 from pytest_pveha.scenario.guest_homes import Homes
 from pytest_pveha.terms.finding import Code
 from tests.support.api_kit import CLOCK, FIRST, THIRD, PlayedApi

@@ -2,13 +2,13 @@
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import HealFailed
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import HealFailed
 from pytest_pveha.observe.site_facts.guest_systems import guest_systems
 from pytest_pveha.observe.state.at_the_end import compare
 from pytest_pveha.observe.state.same_guest import was_replaced
 from pytest_pveha.observe.state.snapshot import take_with_retries
-from pytest_pveha.scenario.as_before import Baseline
+from pytest_pveha.scenario.unchanged_after_test import Baseline
 from pytest_pveha.sim.world.replacement import replace_guest
 from pytest_pveha.staging.healing.site_as_found import heal_site
 from pytest_pveha.terms.levels import Levels

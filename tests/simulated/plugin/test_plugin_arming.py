@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.handles.sim_client.process import Embedded, start
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.verdict import dump, judge

@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from pytest_pveha.errors import InventoryError
+from pytest_pveha.base.errors import InventoryError
 from pytest_pveha.inventory import load
 from tests.simulated.plugin.plugin_kit import SITE, Bench, Result
 
@@ -21,7 +21,7 @@ NASTY = (
 
 SUITE = f'''
 import logging
-from pytest_pveha.errors import ProtocolError, Unreachable, NotMet, HarmSeen
+from pytest_pveha.base.errors import ProtocolError, Unreachable, NotMet, HarmSeen
 from pytest_pveha.observe.answer import no, cant_tell
 from pytest_pveha.observe.condition import Condition
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from tests.simulated.plugin.plugin_kit import Bench, Result
 from tests.support.terminal import at_a_terminal
 

@@ -415,7 +415,7 @@ def test_a_terminal_counts_many_tests_that_cannot_run(
 
 
 def test_an_accepted_run_leaves_nothing_to_continue(inside: Inside, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pytest_pveha.run.selection.rest.left_by", lambda run, site: set())
+    monkeypatch.setattr("pytest_pveha.run.selection.remaining_tests.left_by", lambda run, site: set())
     Path("suites/test_it.py").write_text(HEAD + TARGETS)
     result = inside("--inventory", "a.yml", "--pveha-continue=earlier")
     assert result.ret == pytest.ExitCode.NO_TESTS_COLLECTED

@@ -29,7 +29,7 @@ def door(watchers):
 """,
     "judge/rules/open_doors.py": """
 from pytest_pveha.judge.rules.rule import Breach, rule
-from pytest_pveha.logbook.rules import RULES
+from pytest_pveha.logbook.rules_version import RULES
 
 
 @rule("had an open door", since=RULES, watchers=("door",))

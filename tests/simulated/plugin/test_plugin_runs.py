@@ -13,7 +13,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from pytest_pveha.hooks.conclusion import conclude
+from pytest_pveha.hooks.closing_summary import conclude
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.journal import read
@@ -124,7 +124,7 @@ def stuck(bench: Bench) -> None:
     bench.file(
         "conftest.py",
         "import pytest\n"
-        "from pytest_pveha.errors import Unreachable\n"
+        "from pytest_pveha.base.errors import Unreachable\n"
         "from pytest_pveha.faults.power import PowerCut\n"
         "from pytest_pveha.observe.answer import cant_tell\n"
         "@pytest.fixture(autouse=True)\n"

@@ -311,7 +311,7 @@ def test_a_plan_tries_the_watchdog_first_or_calls_it_untried(faults: list[str], 
 
 REFUSED_WATCHDOG = """
 import pytest
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused
 
 @pytest.fixture
 def backup_runs(victim):

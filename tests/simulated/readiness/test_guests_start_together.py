@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.judge.needs import are_kept_apart
+from pytest_pveha.judge.guest_dependencies import are_kept_apart
 from pytest_pveha.logbook.kinds import GuestOutlook, RecoveryTimes
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState

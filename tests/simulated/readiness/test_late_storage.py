@@ -6,7 +6,7 @@ import pytest
 
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.readiness.check import CheckResult
-from pytest_pveha.readiness.outage import late_storage
+from pytest_pveha.readiness.outage_autostart import late_storage
 from tests.support.site_kit import site
 
 PATIENT = {"max_restart": 10, "max_relocate": 1}

@@ -5,14 +5,14 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Instant
+from pytest_pveha.base.clock import SECOND, Instant
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.guests.guest import Guests
-from pytest_pveha.handles.network.ring_cards import wiring
+from pytest_pveha.handles.network.underlying_nics import wiring
 from pytest_pveha.handles.node import JournalLine
 from pytest_pveha.handles.storage.storages import Storages
 from pytest_pveha.observe.answer import Answer
-from pytest_pveha.observe.logs.news import scan
+from pytest_pveha.observe.logs.bad_log_lines import scan
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import REGISTERED
 from pytest_pveha.sim.spec import SiteSpec

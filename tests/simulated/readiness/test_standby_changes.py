@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from pytest_pveha.acceptance.takeovers import present_limit, why_time_is_stale
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.logbook.kinds import TakeoverTurn
-from pytest_pveha.run.present import PresentSite, planned_takeovers
+from pytest_pveha.run.read_present_site import PresentSite, planned_takeovers
 from pytest_pveha.run.ready_checks import ask_check, by_test
 from tests.support.standby_kit import Standby
 

@@ -7,16 +7,16 @@ from pathlib import Path
 
 import pytest
 
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import InventoryError, NotMet, Unreachable
 from pytest_pveha.cli.describe.access import Access
 from pytest_pveha.cli.describe.draft import Draft
-from pytest_pveha.cli.describe.people import Person
-from pytest_pveha.cli.describe.source import Source
+from pytest_pveha.cli.describe.interview import Person
+from pytest_pveha.cli.describe.site_access import Source
 from pytest_pveha.cli.describe.standby import propose_standby
 from pytest_pveha.cli.runbook import standby as runbook
 from pytest_pveha.cli.runbook.draft import _of_standby
 from pytest_pveha.cli.runbook.standby import restores
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import InventoryError, NotMet, Unreachable
 from pytest_pveha.faults.backup_restore import chosen
 from pytest_pveha.handles.backup.backups import Backups, StorageUsage
 from pytest_pveha.handles.backup.isolation import addresses
@@ -24,7 +24,7 @@ from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.inventory.objectives import drills
 from pytest_pveha.observe.copies import BOOTS, Original, RestoredCopy, comes_up
 from pytest_pveha.results.history import History
-from pytest_pveha.run.planning.room import room_for_drill
+from pytest_pveha.run.planning.free_capacity import room_for_drill
 from pytest_pveha.scenario.standby import standby_tier
 from pytest_pveha.sim.world.pbs import DAY
 from tests.support import night_team

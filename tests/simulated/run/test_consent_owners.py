@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.inventory import load
 from pytest_pveha.logbook.kinds import GuestOutlook, OutlookLine
 from pytest_pveha.run.consent_owners import consent_guests, recorded_guests

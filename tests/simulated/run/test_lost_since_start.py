@@ -7,7 +7,7 @@ import pytest
 from pytest_pveha.observe.failover.evacuation import evacuation
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.results.history.present_site import HaGuest
-from pytest_pveha.run.present import _ha_guests, _with_services
+from pytest_pveha.run.read_present_site import _ha_guests, _with_services
 from tests.support.moves_kit import Moving, guest
 
 SID = "vm:110"

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.run.planning.targets import sharing_a_storage
 from tests.support.moves_kit import Moving, guest
 

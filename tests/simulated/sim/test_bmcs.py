@@ -8,15 +8,15 @@ from typing import Any
 import pytest
 from ruamel.yaml import YAML
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import AuthRefused, Unreachable
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import AuthRefused, Unreachable
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client import process as simulator_process
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import load
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.identity import own_bmc
+from pytest_pveha.observe.site_facts.bmc_identity import own_bmc
 from tests.support import whole_run
 from tests.support.volatile import canonical
 

@@ -6,7 +6,7 @@ clock is another. A test named ``test_rule_N`` holds for any phase of the daemon
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world import World
 from tests.support.ha_kit import Site, guest
 from tests.support.proof import one_seed_by_day

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.servers.ports import Silence
 from pytest_pveha.sim.spec import BmcSpec, GuestSpec, NodeSpec, SiteSpec
 from pytest_pveha.sim.timeline import Timeline

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.faults import rules
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.faults import packet_filter
 from tests.support.servers_kit import PlayingGate, shell, small_site, told
-from tests.unit.faults.test_rules import deadline, fake
+from tests.unit.faults.test_packet_filter import deadline, fake
 
 NAME = "pveha_4312a98e_partition_1"
 ADDRESS = {name: f"10.99.0.{10 + number}" for number, name in enumerate(("pve1", "pve2", "pve3", "pve4"), 1)}
@@ -231,21 +231,23 @@ def test_a_table_as_listed(gate: PlayingGate) -> None:
 def test_the_simulated_nft_lists_a_fault_s_rules_as_real_nft_does(gate: PlayingGate) -> None:
     """nftables 1.0.6 (Debian 12) and 1.1.3 (Debian 13) loaded the same rules and printed the recorded text."""
     node = fake("nft")
-    corosync = rules.TrafficFilter(("10.0.0.1", "10.0.0.2", "fd00::1"), udp=(5405, 5412))
-    arbiter = rules.TrafficFilter(("10.0.0.9",), tcp=5403)
-    rules.add(node, "pveha-0a1b2c3d-cut-1", corosync, arbiter, deadline=deadline())
+    corosync = packet_filter.TrafficFilter(("10.0.0.1", "10.0.0.2", "fd00::1"), udp=(5405, 5412))
+    arbiter = packet_filter.TrafficFilter(("10.0.0.9",), tcp=5403)
+    packet_filter.add(node, "pveha-0a1b2c3d-cut-1", corosync, arbiter, deadline=deadline())
     told(gate, "nft -f -", given=node.inputs[0])
     recorded = Path(__file__).parent / "recorded" / "nft-1.0.6-and-1.1.3.txt"
     assert told(gate, "nft list table inet pveha_0a1b2c3d_cut_1") == recorded.read_text("utf-8")
 
 
 @pytest.mark.parametrize("tool", ["nft", "iptables"])
-@pytest.mark.parametrize("udp", [None, rules.KNET, (5405, 5405)])
+@pytest.mark.parametrize("udp", [None, packet_filter.KNET, (5405, 5405)])
 def test_our_rules_drop_corosync_only_as_it_arrives(gate: PlayingGate, tool: str, udp: tuple[int, int] | None) -> None:
     """A send that fails can keep knet off its links for a minute after the cut."""
     node = fake(tool)
     world = gate.world
-    rules.add(node, "pveha-0a1b2c3d-cut-1", rules.TrafficFilter((ADDRESS["pve2"],), udp), deadline=deadline())
+    packet_filter.add(
+        node, "pveha-0a1b2c3d-cut-1", packet_filter.TrafficFilter((ADDRESS["pve2"],), udp), deadline=deadline()
+    )
     for words in node.typed:
         told(gate, shlex.join(words), given="".join(node.inputs))
     one = world.nodes["pve1"]

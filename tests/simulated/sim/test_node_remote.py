@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.clock import SiteClock
 from pytest_pveha.handles.sim_client.process import Embedded, start

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.sim.defects import DEFECTS
-from pytest_pveha.sim.points import ANSWERS, EVENTS, DefectError
+from pytest_pveha.sim.hook_points import ANSWERS, EVENTS, DefectError
 from tests.support.servers_kit import small_site
 
 ROOT = Path(__file__).parents[3]

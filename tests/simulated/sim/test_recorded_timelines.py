@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from tests.support.ha_kit import Site, guest
 
 RECORDED = json.loads((Path(__file__).parent / "recorded" / "timelines-pve-9.1.9.json").read_text(encoding="utf-8"))

@@ -12,14 +12,14 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Decided
-from pytest_pveha.errors import Interrupted, SiteBusy, TimedOut, Unreachable
+from pytest_pveha.base.clock import SECOND, Decided
+from pytest_pveha.base.errors import Interrupted, SiteBusy, TimedOut, Unreachable
 from pytest_pveha.handles.sim_client import clock as simclock
 from pytest_pveha.handles.sim_client.clock import SiteClock, stop_site
 from pytest_pveha.handles.wire.tcp import Address, Hold
-from pytest_pveha.sim.gate import Gone
 from pytest_pveha.sim.scheduler import LOST, Scheduled, Scheduler
 from pytest_pveha.sim.servers.ports import PortState, TcpPort
+from pytest_pveha.sim.thread_access import Gone
 from pytest_pveha.sim.timeline import Timeline
 
 EPOCH = 1_767_340_800

@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.handles.backup.restored_guests import RestoredGuests, dead_man
 from pytest_pveha.handles.wire.pve_api import PveApi
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, find

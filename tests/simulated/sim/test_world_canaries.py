@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Instant
+from pytest_pveha.base.clock import SECOND, Instant
 from pytest_pveha.handles.guests.agent import ProgramResult
 from pytest_pveha.handles.guests.canary import MARK as OURS
 from pytest_pveha.handles.guests.canary import PROGRAM, TAG, Write, parse

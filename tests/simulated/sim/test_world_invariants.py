@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.spec import POLICIES, SiteSpec
 from pytest_pveha.sim.timeline import Timeline
 from pytest_pveha.sim.world import Node, Refused, World

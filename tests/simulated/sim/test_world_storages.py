@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.ceph_spec import CephSpec
 from pytest_pveha.sim.spec import GuestSpec, NodeSpec, SiteSpec
 from pytest_pveha.sim.world.replication import Job

@@ -6,13 +6,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.errors import NoEffect, PreflightRefused
+from pytest_pveha.base.errors import NoEffect, PreflightRefused
 from pytest_pveha.faults.bond_member_alone import BondMemberAlone
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.guests.guest_devices import NicLink
 from pytest_pveha.handles.network import bonds
 from pytest_pveha.handles.network.bonds import Bond, Member, why_not_alone
-from pytest_pveha.handles.network.ring_cards import RingWiring
+from pytest_pveha.handles.network.underlying_nics import RingWiring
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.preparation.cables import Cables, run_fault
 from pytest_pveha.sim.defects.site import Site

@@ -10,7 +10,7 @@ from unittest.mock import patch
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.base.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.guests.guest_devices import option
 from pytest_pveha.handles.nodes import software

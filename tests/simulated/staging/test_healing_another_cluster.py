@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.errors import HealFailed
+from pytest_pveha.base.errors import HealFailed
 from pytest_pveha.logbook.journal import Journal
 from pytest_pveha.logbook.kinds import SnapshotLine
 from pytest_pveha.logbook.open_runs import OpenRuns

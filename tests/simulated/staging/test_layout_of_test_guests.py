@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.sim.world.pbs import BackupSnapshot
 from pytest_pveha.staging.provision.layout import OwnGuest, lay_out
 from pytest_pveha.terms.finding import carried_by

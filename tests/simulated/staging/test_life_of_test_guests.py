@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import HealFailed, PreflightRefused
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import HealFailed, PreflightRefused
 from pytest_pveha.faults.backup_restore import chosen, planned
 from pytest_pveha.handles.cluster.ha_homes import keepable
 from pytest_pveha.handles.guests.canary import Canary, parse

@@ -4,13 +4,13 @@ from types import SimpleNamespace
 
 import pytest
 
+from pytest_pveha.base.errors import PreflightRefused, Unreachable
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.own_guests import keep_off_public_bridges
-from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.runs_on_nodes import remembered
 from pytest_pveha.handles.guests.guest_devices import hardware
-from pytest_pveha.handles.network.ring_cards import RingWiring
+from pytest_pveha.handles.network.underlying_nics import RingWiring
 from pytest_pveha.logbook.journal import read
 from pytest_pveha.logbook.kinds import FaultInject, Trial
 from pytest_pveha.logbook.open_runs import OpenRuns

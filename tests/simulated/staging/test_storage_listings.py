@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.base.errors import PreflightRefused, SiteError
 from pytest_pveha.sim.world.pbs import BackupSnapshot
 from pytest_pveha.staging.provision import ownership
 from pytest_pveha.staging.provision.batches import Batch

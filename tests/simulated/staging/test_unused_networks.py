@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.handles.network.ring_cards import RingWiring
+from pytest_pveha.handles.network.underlying_nics import RingWiring
 from pytest_pveha.sim.defects.site import Site
 from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.staging.trials.networks import networks_of

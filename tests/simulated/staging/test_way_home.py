@@ -5,7 +5,7 @@ from contextlib import suppress
 
 import pytest
 
-from pytest_pveha.errors import HealFailed, SiteError
+from pytest_pveha.base.errors import HealFailed, SiteError
 from pytest_pveha.observe.condition import wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.agent_locks import FREE_WITHIN, nodes_can_start

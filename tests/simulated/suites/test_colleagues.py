@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from tests.proof.mutants.sites import SITES
 from tests.simulated.suites import colleagues
 from tests.support import whole_run

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.scenario.power_loss import LONG_WATCH
 from tests.support import whole_run
 from tests.support.lasting_site import SITE, lasting_site

@@ -5,15 +5,15 @@ from typing import Any, cast
 
 import pytest
 
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.cli.describe.storage_blocks import free_range
-from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.handles.backup.backups import Contents
 from pytest_pveha.handles.cluster import configuration
 from pytest_pveha.handles.nodes import software
 from pytest_pveha.observe.failover.evacuation import evacuation
-from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.observe.site_facts import migration_versions
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
-from pytest_pveha.readiness import alike
+from pytest_pveha.readiness import aligned_versions
 from pytest_pveha.readiness.releases import both_ways, releases
 from pytest_pveha.sim.world.model import Refused
 from pytest_pveha.staging.provision.creation import create
@@ -119,7 +119,7 @@ def test_an_enforced_range_is_preferred_and_only_warns(option: dict[str, int], f
 def test_another_version_than_the_inventory_expects_is_a_warning(expected: str, warns: bool) -> None:
     played = Played(version="9.1.9")
     played.site.expected_version = expected
-    found = alike._versions.ask(played.observer).findings
+    found = aligned_versions._versions.ask(played.observer).findings
     assert [(one.code, one.level) for one in found] == ([("unexpected-version", "warning")] if warns else [])
 
 
@@ -132,11 +132,11 @@ def test_each_package_that_counts_for_a_migration_is_compared(
     real = software.installed
     older = {"pve2": {package: "1.0-1"}}
     monkeypatch.setattr(software, "installed", lambda node: real(node) | older.get(node.name, {}))
-    assert alike._versions.ask(Played().observer).verdict == verdict
+    assert aligned_versions._versions.ask(Played().observer).verdict == verdict
 
 
 def test_a_run_compares_the_packages_that_it_found() -> None:
     played = Played()
-    packages = routes.software(played.site, "pve1")
+    packages = migration_versions.software(played.site, "pve1")
     played.observer.found_software = {"pve1": packages, "pve2": {**packages, "pve-qemu-kvm": "10.0.2-4"}}
-    assert alike._versions.ask(played.observer).verdict == "no"
+    assert aligned_versions._versions.ask(played.observer).verdict == "no"

@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_pveha.handles.node import JournalLine
-from pytest_pveha.observe.logs.news import HEADLINES
+from pytest_pveha.observe.logs.bad_log_lines import HEADLINES
 from tests.support import whole_run
 
 pytestmark = pytest.mark.usefixtures("file_in_process")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.logbook.journal import of_kind
 from pytest_pveha.logbook.kinds import Samples, WatchLine
 from tests.support import whole_run

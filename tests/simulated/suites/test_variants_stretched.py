@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from tests.support import whole_run
 from tests.support.stretched_site import BLOCKS, BY_HAND, PLAYED, PLAYED_BY_HAND, PLAYED_WITH_A_NODE, WITH_A_NODE
 from tests.support.whole_run import ROOT

@@ -6,7 +6,7 @@ import shutil
 import signal
 from pathlib import Path
 
-from pytest_pveha import linux
+from pytest_pveha.base import linux
 from tests.support.in_process import descriptors
 from tests.support.in_process.host import HOST
 

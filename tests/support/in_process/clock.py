@@ -3,10 +3,10 @@
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 
-from pytest_pveha.clock import SECOND, Deadline, Decided, Instant
-from pytest_pveha.errors import Interrupted, TimedOut
+from pytest_pveha.base.clock import SECOND, Deadline, Decided, Instant
+from pytest_pveha.base.errors import Interrupted, TimedOut
+from pytest_pveha.base.passes import awaiting_answers, forget
 from pytest_pveha.handles.sim_client.clock import MAIN_RANK, SIDE_RANK
-from pytest_pveha.passes import awaiting_answers, forget
 from tests.support.in_process.kernel import Kernel
 from tests.support.in_process.transport import Calls
 

@@ -10,8 +10,8 @@ from typing import NoReturn
 
 from greenlet import greenlet
 
+from pytest_pveha.base.passes import awaiting_answers
 from pytest_pveha.cli.commands import plan
-from pytest_pveha.passes import awaiting_answers
 from tests.support.in_process import descriptors, host
 from tests.support.in_process.host import HOST
 

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from pytest_pveha import linux
+from pytest_pveha.base import linux
 
 
 def _open_files() -> Iterator[tuple[int, Path, os.stat_result]]:

@@ -7,13 +7,13 @@ import socket
 import threading
 from pathlib import Path
 
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli import supervisor_process
-from pytest_pveha.errors import UsageError
 from pytest_pveha.handles.sim_client import process
 from pytest_pveha.handles.sim_client.process import Embedded
 from pytest_pveha.inventory import InventoryFile, simulator_spec
-from pytest_pveha.logbook.healer import LOG
-from pytest_pveha.sim.points import DefectError
+from pytest_pveha.logbook.supervisor_log import LOG
+from pytest_pveha.sim.hook_points import DefectError
 from pytest_pveha.sim.scheduler import answer_outsider
 from pytest_pveha.sim.site import SimulatedSite
 from pytest_pveha.sim.spec import SiteSpec

@@ -13,10 +13,10 @@ from typing import NoReturn
 
 from greenlet import greenlet
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.passes import awaiting_answers
-from pytest_pveha.sim.gate import Gone
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.passes import awaiting_answers
 from pytest_pveha.sim.scheduler import Scheduled
+from pytest_pveha.sim.thread_access import Gone
 from pytest_pveha.sim.timeline import Timeline
 
 SITE_FAILED = 70
@@ -149,7 +149,7 @@ class Kernel:
         self._parked.clear()
         self.site.buried()
 
-    # --- for servers; see sim/gate.py ----------------------------------------------------------------------------
+    # --- for servers; see sim/thread_access.py ------------------------------------------------------------------------
 
     @contextmanager
     def acting(self, sock: object = None, *, reads: bool = False) -> Iterator[None]:

@@ -13,7 +13,7 @@ from typing import Any, NoReturn
 
 from _pytest.assertion.rewrite import AssertionRewritingHook
 
-from pytest_pveha import linux
+from pytest_pveha.base import linux
 from tests.support import cpu_times, warm_start
 from tests.support.in_process import branches, commands, descriptors
 from tests.support.in_process.host import HOST

@@ -8,10 +8,9 @@ from io import BytesIO
 from itertools import count
 from typing import Any
 
-from pytest_pveha.clock import Decided
+from pytest_pveha.base.clock import Decided
 from pytest_pveha.handles.wire.ssh import PRELUDE
 from pytest_pveha.handles.wire.transport import DirectTransport
-from pytest_pveha.sim.gate import Gone
 from pytest_pveha.sim.servers import ipmi_session
 from pytest_pveha.sim.servers.commands import COMMANDS
 from pytest_pveha.sim.servers.https_api import BASE
@@ -19,6 +18,7 @@ from pytest_pveha.sim.servers.https_server import HttpRequest, Reply
 from pytest_pveha.sim.servers.ports import PortState, Silence
 from pytest_pveha.sim.servers.shell import Shell
 from pytest_pveha.sim.servers.ssh import note_missing_login
+from pytest_pveha.sim.thread_access import Gone
 from tests.support.in_process.kernel import Kernel, Participant, reset_by_peer
 from tests.support.in_process.wiring import Directory
 

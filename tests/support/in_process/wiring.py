@@ -8,13 +8,13 @@ from collections.abc import Callable, Mapping
 from http import HTTPStatus
 
 from pytest_pveha import cli
-from pytest_pveha.sim.gate import WorldGate
 from pytest_pveha.sim.servers.certs import NodeCertificate
 from pytest_pveha.sim.servers.guests import http_reply
 from pytest_pveha.sim.servers.https_server import HttpsServer
 from pytest_pveha.sim.servers.ipmi import BmcServer
 from pytest_pveha.sim.servers.ports import PortState, TcpPort, UdpPort
 from pytest_pveha.sim.spec import BmcSpec
+from pytest_pveha.sim.thread_access import WorldGate
 from pytest_pveha.sim.wiring import Wiring
 from tests.support.in_process.kernel import Kernel
 

@@ -15,15 +15,15 @@ from pytest_pveha.acceptance.counting.site_as_seen import OUR_RESTORE
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.proving_runs import AdvisedStatus, with_proving_runs
 from pytest_pveha.acceptance.record import combine
-from pytest_pveha.acceptance.rows import Record
 from pytest_pveha.acceptance.status import read_status
+from pytest_pveha.acceptance.stored_record import Record
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.inventory.objectives import as_json
 from pytest_pveha.judge.classic import classic_of
 from pytest_pveha.logbook.evidence.manifest import INCIDENT, write_manifest
-from pytest_pveha.logbook.rules import RULES
+from pytest_pveha.logbook.rules_version import RULES
 from pytest_pveha.logbook.upgrade.scenarios import scenario_by_path
-from pytest_pveha.run.present import PresentSite
+from pytest_pveha.run.read_present_site import PresentSite
 from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.scenarios import PARTS
 from tests.support.journal_builder import TEST, Entry, accepted_run, changed, run_open, seen

@@ -9,14 +9,14 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.acceptance.sources import gap_of_killed, read_run
-from pytest_pveha.errors import SiteBusy
+from pytest_pveha.acceptance.source_runs import gap_of_killed, read_run
+from pytest_pveha.base.errors import SiteBusy
 from pytest_pveha.handles.cluster.cluster_lease import LeaseHolder
 from pytest_pveha.logbook.evidence.manifest import write_manifest
 from pytest_pveha.logbook.lease import Lease
 from pytest_pveha.logbook.open_runs import open_runs
 from pytest_pveha.results.history.folder import read_folder
-from pytest_pveha.run import present
+from pytest_pveha.run import read_present_site
 from pytest_pveha.terms.completeness import State
 from tests.unit.acceptance.conftest import Lab
 from tests.unit.acceptance.test_files import pveha
@@ -29,17 +29,17 @@ def test_no_record_is_written_during_a_run(lab: Lab, monkeypatch: pytest.MonkeyP
     with pytest.raises(SiteBusy):
         pveha("acceptance", lab.path, "--reports", lab.reports)
     assert not (lab.reports / "lab" / "acceptance").exists()
-    assert not present.look(lab.inventory()).is_live
+    assert not read_present_site.look(lab.inventory()).is_live
 
 
 def test_only_a_living_run_of_another_process_holds_the_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
     site: Any = SimpleNamespace(lease_on=(), clock=None, lease_folder="")
 
     def look_beside(holder: LeaseHolder) -> None:
-        monkeypatch.setattr(present, "lease_holder", lambda *arguments: holder)
-        present._refuse_beside_another_run(site)
+        monkeypatch.setattr(read_present_site, "lease_holder", lambda *arguments: holder)
+        read_present_site._refuse_beside_another_run(site)
 
-    monkeypatch.setattr(present, "may_live", lambda site, holder: holder.until)
+    monkeypatch.setattr(read_present_site, "may_live", lambda site, holder: holder.until)
     look_beside(LeaseHolder("r1", socket.gethostname(), os.getpid(), until=60))
     look_beside(LeaseHolder("r1", "elsewhere", 1, until=0))
     with pytest.raises(SiteBusy):

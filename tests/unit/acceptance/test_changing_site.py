@@ -11,7 +11,7 @@ from pytest_pveha.hooks.acceptance_record import foresee_record
 from pytest_pveha.logbook.evidence.manifest import MANIFEST
 from pytest_pveha.logbook.journal import read
 from pytest_pveha.logbook.kinds import GuestOutlook
-from pytest_pveha.run.present import HaGuest
+from pytest_pveha.run.read_present_site import HaGuest
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.found_guests import UNDER_HA, FoundGuest, found_to_json

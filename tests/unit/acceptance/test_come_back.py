@@ -2,8 +2,8 @@
 
 import pytest
 
-from pytest_pveha.acceptance.document import document
 from pytest_pveha.acceptance.proving import gaps
+from pytest_pveha.acceptance.record_text import document
 from pytest_pveha.logbook.kinds import BootLine, GuestOutlook, OutlookLine, RecoveryTimes, Services, Timed
 from pytest_pveha.terms.come_back import MAY_MISS_RTO, QUESTION
 from pytest_pveha.terms.verdicts import COME_BACK

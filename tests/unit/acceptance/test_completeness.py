@@ -8,15 +8,15 @@ import pytest
 
 from pytest_pveha import __version__
 from pytest_pveha.acceptance.advice import after_run
-from pytest_pveha.acceptance.document import document
+from pytest_pveha.acceptance.record_text import document
 from pytest_pveha.acceptance.repetition import DueRun, due_run
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.inventory.consent import node_digest
 from pytest_pveha.logbook.evidence.manifest import MANIFEST, write_manifest
-from pytest_pveha.results.report.answer import unseen_needs
+from pytest_pveha.results.report.owners_question import unseen_needs
 from pytest_pveha.run.evacuations import MOVES_UNKNOWN, STOPS_NOT_GRANTED
-from pytest_pveha.run.present import HaGuest
+from pytest_pveha.run.read_present_site import HaGuest
 from pytest_pveha.scenario.target_needs import ha_guests
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.completeness import Completeness, Kind, State

@@ -9,7 +9,7 @@ import pytest
 
 from pytest_pveha.acceptance.after_a_job import mark_end_of_job
 from pytest_pveha.acceptance.earlier_records import record_folders
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.logbook.evidence.manifest import RECORD, digest
 from pytest_pveha.results.history.present_site import CheckAnswer, PresentSite
 from tests.unit.acceptance.conftest import NOW, Lab

@@ -6,14 +6,14 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from pytest_pveha.acceptance.document import document
+from pytest_pveha.acceptance.record_text import document
 from pytest_pveha.handles.ceph.status import CephStatus
 from pytest_pveha.observe.answer import no
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.readiness.ceph import WHOLE, only_rebalances
 from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.readiness.checks import checks_about
-from pytest_pveha.run.present import HaGuest, answer_during_work
+from pytest_pveha.run.read_present_site import HaGuest, answer_during_work
 from pytest_pveha.terms.come_back import QUESTION
 from tests.unit.acceptance.conftest import NODES, Lab
 from tests.unit.acceptance.test_completeness import BACKUP, answers, restored, spared, turn, turns

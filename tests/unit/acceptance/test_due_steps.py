@@ -15,8 +15,8 @@ from pytest_pveha.judge.verdict import CUT_OFF, UNFINISHED
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.planning.preview import ToldPlan
 from pytest_pveha.run.selection import acceptance, preset
-from pytest_pveha.run.selection.given import Given, Request
 from pytest_pveha.run.selection.result import Selection
+from pytest_pveha.run.selection.selection_inputs import Given, Request
 from pytest_pveha.run.selection.suite_test import Pin
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.left_out import NODE_NOT_GRANTED

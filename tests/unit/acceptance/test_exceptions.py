@@ -17,9 +17,9 @@ from pytest_pveha.acceptance.overview import standing
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.repetition import due_run
 from pytest_pveha.acceptance.requirements import by_name, evaluate
-from pytest_pveha.acceptance.rows import AcceptedGap, EarlierRecord
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import UsageError
+from pytest_pveha.acceptance.stored_record import AcceptedGap, EarlierRecord
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.logbook.evidence.manifest import RECORD, write_manifest
 from pytest_pveha.logbook.upgrade import records
 from pytest_pveha.results.history.present_site import HaGuest, PresentSite

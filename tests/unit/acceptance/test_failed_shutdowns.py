@@ -5,7 +5,7 @@ import pytest
 from pytest_pveha.acceptance.proving_runs import QUICK_RUN, ProvingRun
 from pytest_pveha.acceptance.requirements import by_name
 from pytest_pveha.acceptance.whose_turn import agenda
-from pytest_pveha.run.present import HaGuest
+from pytest_pveha.run.read_present_site import HaGuest
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.refusals import NOT_SHUT_DOWN
 from tests.unit.acceptance.conftest import OTHERS, Lab

@@ -14,12 +14,12 @@ from pathlib import Path
 import pytest
 from pypdf import PdfReader
 
-from pytest_pveha.acceptance.document import HOW_TO_CHECK, document
 from pytest_pveha.acceptance.folder import write_record
 from pytest_pveha.acceptance.pdf import pdf
+from pytest_pveha.acceptance.record_text import HOW_TO_CHECK, document
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import EvidenceError, UsageError
 from pytest_pveha.cli import parsed
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import EvidenceError, UsageError
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.results.history.present_site import PresentSite

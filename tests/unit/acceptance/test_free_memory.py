@@ -6,7 +6,7 @@ import pytest
 
 from pytest_pveha.hooks.acceptance_record import foresee_record
 from pytest_pveha.results.report.come_back import word
-from pytest_pveha.results.report.results import PROVEN
+from pytest_pveha.results.report.result_texts import PROVEN
 from pytest_pveha.terms.completeness import State
 from tests.unit.acceptance.conftest import Lab
 from tests.unit.acceptance.test_changing_site import web_now

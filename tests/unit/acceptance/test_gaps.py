@@ -8,7 +8,7 @@ import pytest
 
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.requirements import by_name
-from pytest_pveha.acceptance.stored import ListedTest
+from pytest_pveha.acceptance.stored_ids_and_settings import ListedTest
 from pytest_pveha.judge.caveats import Caveat, in_words
 from pytest_pveha.logbook import kinds, upgrade
 from pytest_pveha.logbook.kinds import GateCheck

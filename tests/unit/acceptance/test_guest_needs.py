@@ -17,7 +17,7 @@ from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.terms.completeness import Kind, State
 from tests.unit.acceptance.conftest import NODES, NOW, POWER, Lab, restore_test
 from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, UNTIMED, answers, restored, spared, turns
-from tests.unit.judge.test_needs import FAILOVERS, NAS, copy, lacking, merged, restart
+from tests.unit.judge.test_guest_dependencies import FAILOVERS, NAS, copy, lacking, merged, restart
 
 __all__ = ["spared"]
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.judge.endings import DIRTY
 from pytest_pveha.logbook.kinds import Note
 from pytest_pveha.logbook.later_heals import open_for_healing

@@ -4,19 +4,19 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.acceptance.document import document
 from pytest_pveha.acceptance.overview import standing
+from pytest_pveha.acceptance.record_text import document
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import EvidenceError, UsageError
+from pytest_pveha.base.whole_files import rewrite, write_whole
 from pytest_pveha.cli import main
 from pytest_pveha.cli.commands import due
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import EvidenceError, UsageError
 from pytest_pveha.logbook.evidence.manifest import check_manifest, digest, read_as_sealed
 from pytest_pveha.logbook.journal import Journal, read
 from pytest_pveha.logbook.later_heals import heals_of, open_for_healing, read_with_heals
 from pytest_pveha.results.history import history
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.run.run_list import ListedRun
-from pytest_pveha.whole_files import rewrite, write_whole
 from tests.support.signer import vouched_for
 from tests.unit.acceptance.conftest import NOW, Lab
 

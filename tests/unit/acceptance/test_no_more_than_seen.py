@@ -6,10 +6,10 @@ from dataclasses import replace
 import pytest
 
 from pytest_pveha.acceptance import untested
-from pytest_pveha.acceptance.document import NOT_TESTED, WHO_ALLOWED, document
 from pytest_pveha.acceptance.page_one import page_one
 from pytest_pveha.acceptance.pdf import pdf
-from pytest_pveha.acceptance.rows import Record, ResultRow, Untested, WarningRow
+from pytest_pveha.acceptance.record_text import NOT_TESTED, WHO_ALLOWED, document
+from pytest_pveha.acceptance.stored_record import Record, ResultRow, Untested, WarningRow
 from pytest_pveha.judge.stored_tests import Phase
 from pytest_pveha.logbook.kinds import RecordedConsent, Timed
 from pytest_pveha.run.opening import recorded_consent

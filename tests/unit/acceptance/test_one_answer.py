@@ -12,18 +12,18 @@ import pytest
 from pypdf import PdfReader
 
 from pytest_pveha.acceptance.advice import after_run
-from pytest_pveha.acceptance.document import document
 from pytest_pveha.acceptance.folder import ComingRecord, link_from_run, write_record
 from pytest_pveha.acceptance.overview import standing
 from pytest_pveha.acceptance.pdf import pdf
-from pytest_pveha.acceptance.rows import GuestRow
+from pytest_pveha.acceptance.record_text import document
 from pytest_pveha.acceptance.status import read_status
+from pytest_pveha.acceptance.stored_record import GuestRow
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.cli.commands.status import table
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.results.report import files, last_screen
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
-from pytest_pveha.run.present import PresentSite
+from pytest_pveha.run.read_present_site import PresentSite
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.come_back import QUESTION
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, NextStep, State

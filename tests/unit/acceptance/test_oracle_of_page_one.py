@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.acceptance.folder import write_record
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.run.present import PresentSite
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.run.read_present_site import PresentSite
 from tests.oracle import page_one
 from tests.unit.acceptance.conftest import NODES, NOW, Lab
 from tests.unit.acceptance.test_completeness import answers, turn

@@ -7,15 +7,15 @@ from typing import Any
 import pytest
 import yaml
 
-from pytest_pveha.acceptance.document import document
+from pytest_pveha.acceptance.record_text import document
 from pytest_pveha.acceptance.repetition import due_run
-from pytest_pveha.acceptance.rows import WarningRow
 from pytest_pveha.acceptance.status import read_status
+from pytest_pveha.acceptance.stored_record import WarningRow
 from pytest_pveha.logbook.evidence.manifest import digest, write_manifest
 from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.results.history import History
 from pytest_pveha.run import run_list
-from pytest_pveha.run.present import PresentSite, unseen
+from pytest_pveha.run.read_present_site import PresentSite, unseen
 from pytest_pveha.run.run_list import ListedRun
 from pytest_pveha.run.selection.waivers import deleted_tests
 from tests.unit.acceptance.conftest import NODES, POWER, Lab

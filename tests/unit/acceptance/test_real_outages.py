@@ -8,7 +8,7 @@ import pytest
 
 from pytest_pveha.acceptance import new_outages
 from pytest_pveha.acceptance.incidents import JournalSearch, outage_row
-from pytest_pveha.incident import live, stored
+from pytest_pveha.incident import live_journals, stored_outages
 from pytest_pveha.incident.boots import Boot, NodeLogs
 from pytest_pveha.incident.outages import Incident
 from pytest_pveha.inventory import load
@@ -81,7 +81,7 @@ def test_a_search_that_lacks_a_journal_is_repeated(lab: Lab, monkeypatch: pytest
     turns(lab)
     lab.status()
     journals = NodeLogs({"pve1": [Boot("pve1", "1", fresh=False, first=0, last=9000)]}, missing=missing)
-    monkeypatch.setattr(live, "of_cluster", lambda *_: Incident(journals, 1000, 9000, [], []))
+    monkeypatch.setattr(live_journals, "of_cluster", lambda *_: Incident(journals, 1000, 9000, [], []))
     cluster = SimpleNamespace(membership=lambda: SimpleNamespace(cluster="lab"))
     site: Any = SimpleNamespace(cluster=cluster, nodes=None, clock=None)
     search = new_outages._search(site, load(lab.path), site, site, 1000)
@@ -104,5 +104,5 @@ def test_an_outage_is_ours_only_between_the_lines_of_a_test(began: float, ended:
             rows.append(Row(at, witness.node, witness.boot, "pytest-pveha", f"{text} (test of 1.000)"))
     result = examined(sorted(rows))
     assert kinds(result) == [{loss.node: loss.kind for loss in outage.losses}]
-    (found,) = stored.to_json(result)["outages"]
+    (found,) = stored_outages.to_json(result)["outages"]
     assert outage_row(found, "", ()).is_unplanned is not is_ours

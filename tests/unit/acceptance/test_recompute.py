@@ -19,13 +19,13 @@ from pytest_pveha.acceptance.audit.recompute import recompute
 from pytest_pveha.acceptance.folder import PAGE, PDF, rendered, write_record
 from pytest_pveha.acceptance.inputs import INPUTS, RecordInputs
 from pytest_pveha.acceptance.status import LAST_LOOK
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import EvidenceError, UsageError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import EvidenceError, UsageError
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.logbook.evidence.manifest import RECORD, SOURCES, write_manifest
 from pytest_pveha.logbook.evidence.seal import seal
 from pytest_pveha.logbook.evidence.verify import VerifyReport, verify_run
-from pytest_pveha.logbook.rules import RULES
+from pytest_pveha.logbook.rules_version import RULES
 from pytest_pveha.results.history.folder import read_folder
 from pytest_pveha.results.history.present_site import PresentSite
 from tests.support.signer import vouched_for

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.acceptance.document import document
+from pytest_pveha.acceptance.record_text import document
 from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code

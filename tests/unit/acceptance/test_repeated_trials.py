@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_pveha.acceptance.repetition import due_steps
-from pytest_pveha.run.present import HaGuest
+from pytest_pveha.run.read_present_site import HaGuest
 from tests.unit.acceptance.conftest import OTHERS, POWER, Lab, restore_test
 from tests.unit.acceptance.test_completeness import (
     BACKUP,

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.acceptance.audit.run_pages import check_pages
-from pytest_pveha.build import build
+from pytest_pveha.base.build import build
 from pytest_pveha.logbook.evidence.manifest import write_manifest
 from pytest_pveha.logbook.journal import read
 from pytest_pveha.results.report.files import DRAWN_BY, sealed_reports

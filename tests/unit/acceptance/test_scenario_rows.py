@@ -4,12 +4,12 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.acceptance.document import SCENARIO_ROWS, document
 from pytest_pveha.acceptance.earlier_records import scenarios_in
 from pytest_pveha.acceptance.folder import write_record
-from pytest_pveha.acceptance.rows import ScenarioRow
+from pytest_pveha.acceptance.record_text import SCENARIO_ROWS, document
 from pytest_pveha.acceptance.scenario_rows import scenario_rows
 from pytest_pveha.acceptance.scenario_table import SCENARIOS
+from pytest_pveha.acceptance.stored_record import ScenarioRow
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.results.history.present_site import CheckAnswer, PresentSite
 from pytest_pveha.terms import left_out, scenarios

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from pytest_pveha.acceptance.attestation import attestation
-from pytest_pveha.acceptance.document import NODE_TIMES, document
 from pytest_pveha.acceptance.proving import gaps
+from pytest_pveha.acceptance.record_text import NODE_TIMES, document
 from pytest_pveha.acceptance.repetition import DueRun, due_steps
 from pytest_pveha.hooks.acceptance_record import foresee_record
 from pytest_pveha.results.history.present_site import HaGuest

@@ -4,14 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_pveha.acceptance.document import ALL_STEPS, document
 from pytest_pveha.acceptance.overview import standing
 from pytest_pveha.acceptance.pdf import pdf
-from pytest_pveha.acceptance.rows import Record
+from pytest_pveha.acceptance.record_text import ALL_STEPS, document
+from pytest_pveha.acceptance.stored_record import Record
 from pytest_pveha.cli.commands.status import table
 from pytest_pveha.cli.runbook.draft import with_signed_times
-from pytest_pveha.results.report.answer import Answer
-from pytest_pveha.results.report.hand_over import HandOver
+from pytest_pveha.results.report.owners_question import Answer
+from pytest_pveha.results.report.without_ha_guests import HandOver
 from pytest_pveha.run.forecast.node_loss import TimedOutcome
 from pytest_pveha.run.forecast.what_if import FailureRow
 from pytest_pveha.run.forecast.words import sentences

@@ -2,7 +2,7 @@
 
 import json
 
-from pytest_pveha.acceptance.document import document
+from pytest_pveha.acceptance.record_text import document
 from pytest_pveha.judge.stored_verdict import Stall
 from pytest_pveha.logbook.evidence.manifest import write_manifest
 from pytest_pveha.results.report.stalls import in_short

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.acceptance.answer import signed_times
+from pytest_pveha.acceptance.owners_answer import signed_times
 from pytest_pveha.handles.cluster.tasks import RecentTask
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.logbook.kinds import GuestOutlook

@@ -6,7 +6,7 @@ from pytest_pveha.acceptance.repairs import repairs
 from pytest_pveha.hooks.acceptance_record import outlook_of
 from pytest_pveha.readiness.backups import FOREIGN, NO_BACKUP
 from pytest_pveha.readiness.check import REGISTERED
-from pytest_pveha.run.present import CheckAnswer, HaGuest
+from pytest_pveha.run.read_present_site import CheckAnswer, HaGuest
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.finding import Finding
 from tests.unit.acceptance.conftest import Lab

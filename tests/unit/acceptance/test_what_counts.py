@@ -7,10 +7,10 @@ import pytest
 
 from pytest_pveha.acceptance.attestation import attestation
 from pytest_pveha.acceptance.concessions import relaxed
-from pytest_pveha.acceptance.document import NODE_TIMES, document
 from pytest_pveha.acceptance.model import READY
 from pytest_pveha.acceptance.overview import standing
 from pytest_pveha.acceptance.proving_runs import ProvingRun, with_proving_runs
+from pytest_pveha.acceptance.record_text import NODE_TIMES, document
 from pytest_pveha.acceptance.requirements import ANYTHING, evaluate
 from pytest_pveha.acceptance.status import LAST_LOOK
 from pytest_pveha.faults.safety.objections import backups
@@ -22,7 +22,7 @@ from pytest_pveha.readiness.cluster import UNMANAGED
 from pytest_pveha.results.report.badges import badge
 from pytest_pveha.run.evacuations import NO_ROOM
 from pytest_pveha.run.interlock_check import INTERLOCK
-from pytest_pveha.run.present import CheckAnswer, HaGuest
+from pytest_pveha.run.read_present_site import CheckAnswer, HaGuest
 from pytest_pveha.terms import refusals
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding

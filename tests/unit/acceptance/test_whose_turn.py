@@ -12,7 +12,7 @@ from pytest_pveha.acceptance.whose_turn import agenda
 from pytest_pveha.hooks.acceptance_record import foresee_record
 from pytest_pveha.judge.endings import ERROR
 from pytest_pveha.run.evacuations import NO_ROOM
-from pytest_pveha.run.present import HaGuest
+from pytest_pveha.run.read_present_site import HaGuest
 from pytest_pveha.run.selection.covering import WATCHDOG
 from pytest_pveha.terms import refusals
 from pytest_pveha.terms.come_back import WOULD_MISS_RTO

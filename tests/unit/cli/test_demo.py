@@ -8,9 +8,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from pytest_pveha.base.errors import SiteError, UsageError
 from pytest_pveha.cli import demo_inventory, parsed
 from pytest_pveha.cli.commands import demo, init, sim
-from pytest_pveha.errors import SiteError, UsageError
 from pytest_pveha.hooks.head_start import await_turn
 from pytest_pveha.inventory import load
 from pytest_pveha.terms.head_start import HEAD_START

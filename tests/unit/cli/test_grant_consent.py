@@ -4,8 +4,8 @@ import io
 
 import pytest
 
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli import grant_consent
-from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory import load, node_digest
 
 HEAD = """\

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused, Unreachable
+from pytest_pveha.base.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.handles.backup.isolation import addresses, hazards, isolated, open_links
 from pytest_pveha.handles.backup.restored_guests import CreatedVolumes, TaskState, dead_man

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused, ProtocolError
+from pytest_pveha.base.errors import PreflightRefused, ProtocolError
 from pytest_pveha.faults.bonds import BondMemberLoss
 from pytest_pveha.observe.observer import Observer
 from tests.support.fake_site import fake_node, fake_observer, state

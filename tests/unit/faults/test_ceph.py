@@ -9,8 +9,8 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import PreflightRefused, Unreachable
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.ceph import CephNetworkCut, NooutSet, OsdKilled, OsdLost
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.verbs import Faults, FaultScenario

@@ -9,7 +9,7 @@ from typing import Any, cast
 import pytest
 from pydantic import ValidationError
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.faults.ceph_load import LoadTerms, NoLoad, pool_for
 from pytest_pveha.faults.verbs import Faults
 from pytest_pveha.handles.ceph import maps

@@ -9,8 +9,8 @@ from typing import Any, ClassVar
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Decided
-from pytest_pveha.errors import PreflightRefused, ProtocolError, RuledOut, Unreachable
+from pytest_pveha.base.clock import SECOND, Decided
+from pytest_pveha.base.errors import PreflightRefused, ProtocolError, RuledOut, Unreachable
 from pytest_pveha.faults import resets as crash_resets
 from pytest_pveha.faults.crash import DaemonKilled, DaemonsFrozen, KernelCrash
 from pytest_pveha.faults.fault import Fault

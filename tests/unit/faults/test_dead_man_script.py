@@ -5,8 +5,8 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Deadline, Instant, LiveClock
-from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError, Unreachable
+from pytest_pveha.base.clock import SECOND, Deadline, Instant, LiveClock
+from pytest_pveha.base.errors import PreflightRefused, ProtocolError, SiteError, Unreachable
 from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.faults.safety.dead_man import ACT, Armed, DeadMen, Fired
 from pytest_pveha.faults.safety.runs_on_nodes import remembered

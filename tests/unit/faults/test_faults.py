@@ -8,7 +8,7 @@ from typing import cast
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused, StopAsked, UsageError
+from pytest_pveha.base.errors import PreflightRefused, StopAsked, UsageError
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.bond_member_alone import BondMemberAlone
 from pytest_pveha.faults.bonds import BondMemberLoss

@@ -9,14 +9,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.errors import PreflightRefused, RuledOut, Unreachable
+from pytest_pveha.base.errors import PreflightRefused, RuledOut, Unreachable
 from pytest_pveha.faults.fault import Act, CephLoss, GuestLoss, QuorumLoss, Reach, Restoring
 from pytest_pveha.faults.safety.interlock import interlock, losses, objections
 from pytest_pveha.faults.safety.objections.backups import RestoreSource
-from pytest_pveha.faults.safety.objections.data import CephState
+from pytest_pveha.faults.safety.objections.ceph_data import CephState
 from pytest_pveha.faults.safety.objections.guests import left_down
 from pytest_pveha.faults.safety.objections.manager import busy
-from pytest_pveha.faults.safety.objections.ourselves import needs
+from pytest_pveha.faults.safety.objections.own_machine import needs
 from pytest_pveha.faults.safety.objections.words import target
 from pytest_pveha.faults.shutdown import CleanReboot
 from pytest_pveha.handles.cluster.cluster import GuestRow, RunningTask, Totem

@@ -19,7 +19,7 @@ from pytest_pveha.faults.safety.objections.storages import HEALTH_UNKNOWN, NOT_H
 from pytest_pveha.handles.cluster.cluster import GuestRow, RunningTask, Totem
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.node import ClockOffset, Votes
-from pytest_pveha.handles.storage.on_nodes import OnNodes
+from pytest_pveha.handles.storage.storages_on_nodes import OnNodes
 from pytest_pveha.observe.ceph_facts.ceph_routes import CephRoutes, RoutedNetwork
 from pytest_pveha.observe.site_facts.node_shares import NodeShares
 from pytest_pveha.terms.finding import Code

@@ -7,8 +7,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_pveha.errors import NoEffect, PreflightRefused
-from pytest_pveha.faults import isolation, rules
+from pytest_pveha.base.errors import NoEffect, PreflightRefused
+from pytest_pveha.faults import isolation, packet_filter
 from pytest_pveha.faults.isolation import Isolation
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.nodes import units
@@ -45,7 +45,7 @@ def test_with_ceph_a_node_that_we_reach_through_another_is_not_isolated() -> Non
 
 
 def test_guests_that_no_watchdog_guards_are_not_isolated(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rules, "exist", lambda *_: False)
+    monkeypatch.setattr(packet_filter, "exist", lambda *_: False)
     test = scenario("192.0.2.5")
     fault = Isolation(TAG, "n1", ("10.0.0.2",), ("10.0.0.2",))
     test.site.cluster.manager.return_value.lrms = {"n1": Mock(guarded=True)}

@@ -5,20 +5,20 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused
-from pytest_pveha.faults import network, rooms, rules, switches
+from pytest_pveha.base.errors import PreflightRefused
+from pytest_pveha.faults import network, packet_filter, rooms, switches
 from pytest_pveha.faults.verbs import Faults
 from pytest_pveha.handles.layout import Layout
 from pytest_pveha.handles.node import SshAddresses
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.run.ending import Ending
+from pytest_pveha.run.recorded_outcome import Ending
 from pytest_pveha.terms.refusals import CUTS_US_OFF, INVENTORY_DIFFERS, NO_SPARE_PATH
 from tests.support.fake_site import fake_node, fake_site, printed
 
 
 @pytest.fixture(autouse=True)
 def no_rules_yet(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rules, "exist", lambda *_: False)
+    monkeypatch.setattr(packet_filter, "exist", lambda *_: False)
 
 
 def faults_on(links: tuple[int, ...], named: tuple[int, ...] = ()) -> Faults:
@@ -65,7 +65,7 @@ def test_the_rules_drop_that_link(
 ) -> None:
     faults = faults_on(links)
     added = {}
-    monkeypatch.setattr(rules, "add", lambda node, tag, *traffic, deadline: added.update({node.name: traffic}))
+    monkeypatch.setattr(packet_filter, "add", lambda node, tag, *traffic, deadline: added.update({node.name: traffic}))
     fault: Any = faults.switch_loss(f"sw-{lost}") if by_switch else faults.link_loss(faults.run.site.nodes, lost)
     assert refusal_of(fault, faults) is None
     fault.inject(faults.run.observer)

@@ -2,8 +2,8 @@
 
 from types import SimpleNamespace
 
-from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.faults.maintenance import Maintenance
 from pytest_pveha.faults.verbs import Faults
 from pytest_pveha.handles.node import Node

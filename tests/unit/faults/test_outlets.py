@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import PartlyUndone
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import PartlyUndone
 from pytest_pveha.faults.mains import has_mains, outlets_on
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.rooms import RoomPowerCut

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_pveha.errors import HarmSeen, Unreachable
+from pytest_pveha.base.errors import HarmSeen, Unreachable
 from pytest_pveha.faults.safety import own_quorum
 from pytest_pveha.handles.cluster.corosync import Quorum
 from pytest_pveha.handles.guests.guest import Nodes

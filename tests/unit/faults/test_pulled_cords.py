@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Decided
-from pytest_pveha.errors import HarmSeen, PreflightRefused, Unreachable, WrongMachine
+from pytest_pveha.base.clock import SECOND, Decided
+from pytest_pveha.base.errors import HarmSeen, PreflightRefused, Unreachable, WrongMachine
 from pytest_pveha.faults.pulled_cords import CordPulled
 from pytest_pveha.handles.cluster.cluster import Exchange, Membership
 from pytest_pveha.handles.rack_operator import RackOperator

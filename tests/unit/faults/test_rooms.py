@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.faults import rooms
 from pytest_pveha.faults.rooms import FeedCut, RoomCut, RoomPowerCut, outward_only, unshared
 from pytest_pveha.faults.safety.interlock import objections
@@ -13,7 +13,7 @@ from pytest_pveha.handles.pdu import FromNodes
 from tests.support.fake_site import fake_node, fake_observer
 from tests.support.known_site import replace
 from tests.unit.faults.test_interlock import HEALTHY
-from tests.unit.faults.test_rules import fake
+from tests.unit.faults.test_packet_filter import fake
 
 
 def test_an_address_of_several_nodes_is_named_by_no_rule() -> None:

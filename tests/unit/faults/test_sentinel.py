@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import SECOND, LiveClock
-from pytest_pveha.errors import HarmSeen, SiteBusy, StopAsked, Unreachable
+from pytest_pveha.base.clock import SECOND, LiveClock
+from pytest_pveha.base.errors import HarmSeen, SiteBusy, StopAsked, Unreachable
 from pytest_pveha.faults.fault import GuestLoss, QuorumLoss, Reach
 from pytest_pveha.faults.safety.sentinel import Sentinel
 from pytest_pveha.handles.ceph import CephStatus

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import HealFailed, NoEffect, PartlyUndone, PreflightRefused, StopAsked, Unnamed
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import HealFailed, NoEffect, PartlyUndone, PreflightRefused, StopAsked, Unnamed
 from pytest_pveha.faults.crash import KernelCrash
 from pytest_pveha.faults.fault import DeadMan, Fault
 from pytest_pveha.faults.network import Partition

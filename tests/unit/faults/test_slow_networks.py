@@ -9,14 +9,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.errors import Inconclusive, PreflightRefused, RuledOut, UsageError
+from pytest_pveha.base.errors import Inconclusive, PreflightRefused, RuledOut, UsageError
 from pytest_pveha.faults import saturation
 from pytest_pveha.faults.saturation import Saturation, Stream, streams_in
 from pytest_pveha.faults.slow_network import SlowNetwork, excess, impairment
 from pytest_pveha.handles.cluster.ring_stats import LinkStats, Timeouts
 from pytest_pveha.handles.guests.guest import Nodes
-from pytest_pveha.inventory.people import Consent, NeverTouch
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.inventory.responsibility import Consent, NeverTouch
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.measured import compare
 from pytest_pveha.judge.measures import ring_margin
 from pytest_pveha.judge.records import TestFacts

@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND, LiveClock
-from pytest_pveha.errors import PreflightRefused, SiteError
-from pytest_pveha.faults import rules, storage_paths
+from pytest_pveha.base.clock import SECOND, LiveClock
+from pytest_pveha.base.errors import PreflightRefused, SiteError
+from pytest_pveha.faults import packet_filter, storage_paths
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
-from pytest_pveha.handles.network import ring_cards
+from pytest_pveha.handles.network import underlying_nics
 from pytest_pveha.handles.storage import multipath
 from pytest_pveha.handles.storage.multipath import IscsiSession, Lun, Path, PhysicalVolume, San
 from pytest_pveha.handles.storage.storage_failover import Failover
@@ -68,7 +68,7 @@ def site(monkeypatch: pytest.MonkeyPatch) -> Callable[..., Any]:
     def make(n1: San, n2: San | None = None, *, also: tuple[Defined, ...] = (), links: Any = None, **more: Any) -> Any:
         cards = {f"ens{number}": {"addr_info": [{"local": f"10.0.{number}.1"}]} for number in range(3)}
         monkeypatch.setattr(multipath, "read", lambda node, *_, **__: n2 if n2 and node.name == "n2" else n1)
-        monkeypatch.setattr(ring_cards, "wiring", lambda node: ring_cards.RingWiring(links or cards))
+        monkeypatch.setattr(underlying_nics, "wiring", lambda node: underlying_nics.RingWiring(links or cards))
         monkeypatch.setattr(storage_paths, "check_free", lambda *_: None)
         nodes = [fake_node(name, command="") for name in ("n1", "n2")]
         defined = {storage.name: storage for storage in (LVM, *also)}
@@ -260,8 +260,8 @@ def nas(site: Any, *mounts: str) -> Any:
 
 
 def test_the_cut_of_an_nfs_server_spares_its_other_services(site: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    dropped: list[rules.TrafficFilter] = []
-    monkeypatch.setattr(rules, "add", lambda node, tag, *traffic, deadline: dropped.extend(traffic))
+    dropped: list[packet_filter.TrafficFilter] = []
+    monkeypatch.setattr(packet_filter, "add", lambda node, tag, *traffic, deadline: dropped.extend(traffic))
     observer = nas(site, "//nas/share /srv/nas cifs soft,addr=10.0.0.8")
     fault = made(observer, "storage_cut")
     fault.inject(observer)

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import PreflightRefused, Unreachable
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.switches import SwitchPulled
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.layout import Layout

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.network.bonds import Member, bond_names, parse_bond
 
 BACKUP = """Ethernet Channel Bonding Driver: v6.8.12-4-pve

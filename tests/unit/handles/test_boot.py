@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes import boot
 from pytest_pveha.handles.wire.ssh import CommandResult

@@ -6,8 +6,8 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.clock import Clock, LiveClock
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Clock, LiveClock
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.ceph import Ceph, serves, shell
 from pytest_pveha.handles.ceph.maps import CrushStep, Mons, Osd, Pg, Pool, Take
 from pytest_pveha.handles.node import Node

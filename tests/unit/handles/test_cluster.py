@@ -5,8 +5,8 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.clock import Deadline, Instant, LiveClock
-from pytest_pveha.errors import ProtocolError, Unreachable
+from pytest_pveha.base.clock import Deadline, Instant, LiveClock
+from pytest_pveha.base.errors import ProtocolError, Unreachable
 from pytest_pveha.handles.ceph import Ceph
 from pytest_pveha.handles.cluster.cluster import Cluster, GuestRow
 from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Reply

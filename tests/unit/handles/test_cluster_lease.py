@@ -8,8 +8,8 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import SiteBusy, SiteError, Unreachable
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import SiteBusy, SiteError, Unreachable
 from pytest_pveha.handles.cluster import cluster_lease
 from pytest_pveha.handles.cluster.cluster_lease import ClusterLease, lease_holder
 from pytest_pveha.handles.guests.guest import Nodes

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import InventoryError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import InventoryError
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.wire.ipmi import IpmiBmc
 from pytest_pveha.handles.wire.redfish import RedfishBmc

@@ -4,8 +4,8 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.json_reply import JsonObject

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import InventoryError, NoProxmox, ProtocolError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import InventoryError, NoProxmox, ProtocolError
 from pytest_pveha.handles.cluster.cluster import Exchange, GuestRow, Membership
 from pytest_pveha.handles.cluster.corosync_only import BareCluster, NoApi, nodelist
 from pytest_pveha.handles.connect import connect

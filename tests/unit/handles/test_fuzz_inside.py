@@ -13,8 +13,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.clock import Clock, Deadline, Instant, LiveClock
-from pytest_pveha.errors import ProtocolError, Unreachable
+from pytest_pveha.base.clock import Clock, Deadline, Instant, LiveClock
+from pytest_pveha.base.errors import ProtocolError, Unreachable
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.guests.agent import Agent, Container, ProgramResult
 from pytest_pveha.handles.guests.canary import parse, said

@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.faults.safety.runs_on_nodes import remembered
 from pytest_pveha.handles.cluster.cluster_lease import UNKNOWN, LeaseHolder, lease_holder
 from pytest_pveha.handles.guests.guest import Nodes

@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.clock import SECOND, Instant, LiveClock
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import SECOND, Instant, LiveClock
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.backup.backups import Backups
 from pytest_pveha.handles.backup.pbs import Pbs
 from pytest_pveha.handles.backup.restored_guests import RestoredGuests

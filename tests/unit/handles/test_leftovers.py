@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.nodes import leftovers
 from pytest_pveha.handles.shell_reading import Answers, Reading

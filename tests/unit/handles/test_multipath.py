@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Instant
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import SECOND, Instant
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.storage import multipath, timed_reads
 from pytest_pveha.handles.storage.storage_server import Served
 from pytest_pveha.handles.wire.ssh import CommandResult

@@ -5,8 +5,8 @@ from typing import cast
 
 import pytest
 
-from pytest_pveha.clock import Deadline, LiveClock
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import Deadline, LiveClock
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.node import JournalLine, Node, SshAddresses, Votes
 from pytest_pveha.handles.nodes import watchdog
 from pytest_pveha.handles.wire.ssh import CommandResult, Ssh, quote

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.node import Node, Votes
 from tests.support.fake_site import fake_node, printed
 

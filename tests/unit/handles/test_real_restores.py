@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.handles.backup.backups import Backups
 from pytest_pveha.handles.backup.isolation import foreign_volumes, kept_volumes, new_volumes
 from pytest_pveha.handles.backup.restored_guests import RestoredGuests

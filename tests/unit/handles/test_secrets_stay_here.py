@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.handles.cluster.configuration import digests
 from pytest_pveha.handles.guests.application import Page
 from pytest_pveha.handles.rack_operator import RackOperator, call

@@ -1,6 +1,6 @@
 """Only volumes on shared LVM are deactivated, and a node that fails doesn't keep the others from it."""
 
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.handles.storage.shared_lvm import deactivate
 from pytest_pveha.handles.storage.storages import Defined
 from tests.support.fake_site import ManualClock, fake_node

@@ -4,8 +4,8 @@ import subprocess
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.shell_reading import Answers, Reading, in_one_session, parted, printed
 from pytest_pveha.handles.wire.ssh import CommandResult
 

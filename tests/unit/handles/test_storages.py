@@ -4,8 +4,8 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import Inconclusive, PreflightRefused, ProtocolError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import Inconclusive, PreflightRefused, ProtocolError
 from pytest_pveha.faults.fault import GuestLoss, Reach
 from pytest_pveha.faults.safety.interlock import objections
 from pytest_pveha.faults.storage import StorageCut

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.nodes import system
 from pytest_pveha.handles.wire.ssh import CommandResult
 from tests.support.fake_site import SOON, fake_node, printed

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from pytest_pveha import cli
-from pytest_pveha.clock import SECOND, Instant, LiveClock
-from pytest_pveha.errors import Unreachable, UsageError
+from pytest_pveha.base.clock import SECOND, Instant, LiveClock
+from pytest_pveha.base.errors import Unreachable, UsageError
 from pytest_pveha.handles import change_log
 from pytest_pveha.handles.ceph.scratch_image import ScratchImage
 from pytest_pveha.handles.change_log import ChangeLog

@@ -4,7 +4,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.hooks.outages import LiveOutage, Outages, rows
 from pytest_pveha.inventory import load

@@ -15,8 +15,8 @@ from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.kinds import GateCheck, GateLine
 from pytest_pveha.results.report.junit import PROPERTY, properties
 from pytest_pveha.results.report.plan import rejection_lines
-from pytest_pveha.results.report.results import FILES_UNREAD
-from pytest_pveha.results.report.values import read_test
+from pytest_pveha.results.report.result_texts import FILES_UNREAD
+from pytest_pveha.results.report.verdict_values import read_test
 from pytest_pveha.terms.finding import Finding
 
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.errors import InventoryError
+from pytest_pveha.base.errors import InventoryError
 from pytest_pveha.inventory import InventoryFile, load
 from tests.support.inventory_texts import CONSENT, REAL
 

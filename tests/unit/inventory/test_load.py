@@ -13,7 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pydantic import ValidationError
 
-from pytest_pveha.errors import InventoryError
+from pytest_pveha.base.errors import InventoryError
 from pytest_pveha.inventory import Inventory, InventoryFile, document, load, parse_duration, simulator_spec
 from pytest_pveha.inventory.load import checked
 from pytest_pveha.inventory.values import host_port, joined

@@ -14,7 +14,7 @@ from pydantic.fields import FieldInfo
 from pytest_pveha.inventory import Inventory, document, json_schema
 from pytest_pveha.inventory.base import meaning
 from pytest_pveha.inventory.driver import Driver
-from pytest_pveha.inventory.findings import inner_type
+from pytest_pveha.inventory.validation_errors import inner_type
 from tests.support.inventory_texts import REAL, SIMULATED
 
 ROOT = Path(__file__).parents[3]

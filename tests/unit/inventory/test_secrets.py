@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.errors import InventoryError
+from pytest_pveha.base.errors import InventoryError
 from pytest_pveha.inventory import SecretRef, load, secrets
 from tests.support.inventory_texts import REAL
 

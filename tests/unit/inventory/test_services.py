@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.errors import InventoryError
+from pytest_pveha.base.errors import InventoryError
 from pytest_pveha.handles.connect import probed
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.run.selection.targets import targets

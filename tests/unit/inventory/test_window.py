@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import InventoryError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import InventoryError
 from pytest_pveha.inventory import InventoryFile, consent_refusal, load, node_digest
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.run.stop_requests import WINDOW_END, time_for_tests

@@ -7,7 +7,7 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.faults.catalogue import FAULTS
 from pytest_pveha.faults.fault import Fault, about
 from pytest_pveha.faults.guest import GuestKilled

@@ -7,12 +7,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_pveha.judge import classic, one_test
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.measures.downtimes import judge_downtime
 from pytest_pveha.judge.measures.durations import judge_recovery_time
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.stored_tests import JudgedTest
-from pytest_pveha.logbook.rules import RULES
+from pytest_pveha.logbook.rules_version import RULES
 from pytest_pveha.terms.levels import Levels
 from tests.support.journal_builder import (
     HOME,

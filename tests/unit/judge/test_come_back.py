@@ -7,7 +7,7 @@ import pytest
 
 from pytest_pveha.judge.come_back import _recovered_on
 from pytest_pveha.judge.forecasts import result_of_guest
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.recovery import GuestRecovery, recoveries_of
 from pytest_pveha.judge.recovery_times import measured, updated
 from pytest_pveha.judge.shown_on_nodes import ShownOnNodes

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge import half_alive, reset_after, reset_after_last_feed
 from pytest_pveha.judge.deaths import death_of
 from pytest_pveha.judge.measures.resets import STAMP_AFTER_FEED, which_watchdog

@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_pveha.judge import guest_history as history
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from tests.support.journal_builder import TEST, accepted_run, chained, changed, runs, task
 
 GUESTS = {"vm:103": {"was": "running@pve2", "ha": True}, "vm:107": {"was": "running@pve2", "ha": False}}

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.judge import Measure, claims, failed_requests, time_home
 from pytest_pveha.judge.measured import Measured, counted

@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_pveha.judge import fault_findings
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.measures.durations import judge_recovery_time
 from pytest_pveha.judge.measures.resets import judge_power_spread
 from pytest_pveha.judge.records import TestFacts

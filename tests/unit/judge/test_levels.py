@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.logbook.rules import RULES
+from pytest_pveha.logbook.rules_version import RULES
 from pytest_pveha.terms.finding import Code, Finding
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed
 

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge import collateral_resets, downtime, lost_writes, not_before_death, recovery_time, violations
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.measured import Measured, at_least, between, compare, counted
 from pytest_pveha.judge.measures.downtimes import judge_downtime
 from pytest_pveha.judge.measures.durations import judge_recovery_time

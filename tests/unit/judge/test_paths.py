@@ -6,13 +6,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.base.errors import Inconclusive
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.measured import compare
 from pytest_pveha.judge.measures import paths
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.logbook.kinds import PathLine
-from pytest_pveha.results.report.paths import matrix
+from pytest_pveha.results.report.fence_path_table import matrix
 from tests.support.journal_builder import TEST, Entry, S, accepted_run, chained
 
 NODES = ["n1", "n2", "n3"]

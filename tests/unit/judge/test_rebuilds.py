@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_pveha.judge.claims import ClaimVerdict, evaluate
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.measures.rebuilds import BEFORE, REBUILDING, Writes
 from pytest_pveha.judge.one_test import judged
 from pytest_pveha.judge.records import TestFacts

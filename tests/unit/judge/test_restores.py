@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.claims import ClaimVerdict, evaluate
 from pytest_pveha.judge.measures.restores import judge_backup_age, judge_restore_time, tier_restore
 from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.measures import downtimes
 from pytest_pveha.judge.measures.downtimes import judge_downtime
 from pytest_pveha.judge.records import SECOND

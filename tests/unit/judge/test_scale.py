@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from pytest_pveha.judge import claims
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.phases import phases
 from pytest_pveha.judge.records import TestFacts
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, claim, samples, seen

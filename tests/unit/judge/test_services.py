@@ -4,15 +4,15 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.gathering import gather
-from pytest_pveha.judge.incident import begin_of
+from pytest_pveha.base.errors import Inconclusive
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.measures.downtimes import judge_downtime
 from pytest_pveha.judge.measures.durations import judge_recovery_time
 from pytest_pveha.judge.measures.services import judge_service_downtime
 from pytest_pveha.judge.outages import observed, timing_probes
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules import RULES
+from pytest_pveha.judge.tested_fault import begin_of
 from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.judge.verdict import judge
 from tests.support.journal_builder import (

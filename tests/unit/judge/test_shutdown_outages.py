@@ -2,8 +2,8 @@
 
 import pytest
 
-from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.guest_outages import guest_outages
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.results.report import downtime
 from pytest_pveha.terms.move_harm import SILENCED
 from tests.support.journal_builder import (

@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge import claims
 from pytest_pveha.judge.deaths import death_of
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.measured import Measured, compare
 from pytest_pveha.judge.measures import durations, process_overlaps, quorum, resets, takeovers
 from pytest_pveha.judge.phases import phases

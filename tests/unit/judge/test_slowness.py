@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.base.errors import Inconclusive
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.measured import Measured, compare
 from pytest_pveha.judge.measures.slowness import ENOUGH, QUICK, judge_answer_slowdown
 from pytest_pveha.judge.records import TestFacts

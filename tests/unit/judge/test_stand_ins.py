@@ -8,7 +8,7 @@ import pytest
 from pytest_pveha.faults.safety.sentinel import GUEST_DOWN, NODE_LOST
 from pytest_pveha.judge import fault_findings, stand_ins
 from pytest_pveha.judge.claims import evaluate
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.stand_ins import labelled, needs_note
 from pytest_pveha.logbook.kinds import ClaimLine
 from pytest_pveha.results.report.causes import GuestNames

@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_pveha.judge import recovery_times
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.journal import Line
 from pytest_pveha.results.history.entry import entry

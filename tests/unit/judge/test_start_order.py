@@ -2,8 +2,8 @@
 
 import pytest
 
-from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.base.errors import Inconclusive
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.measures import start_order
 from pytest_pveha.judge.records import TestFacts
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, samples, seen

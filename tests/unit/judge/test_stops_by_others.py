@@ -2,10 +2,10 @@
 
 import pytest
 
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.stops_by_others import stopped_by_others
 from pytest_pveha.results.report import downtime
-from pytest_pveha.results.report.values import read_verdict
+from pytest_pveha.results.report.verdict_values import read_verdict
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, ns, runs, seen, task, task_line
 
 WORKER = "vm:902"

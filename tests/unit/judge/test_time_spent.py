@@ -6,7 +6,7 @@ from typing import Any, cast
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.judge.records import FaultRecord, RunFacts
 from pytest_pveha.judge.time_spent import spent
 from pytest_pveha.logbook.journal import Line

@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_pveha.judge import guest_outages, guest_stops
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from tests.corpus import journals
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, runs, samples, seen
 

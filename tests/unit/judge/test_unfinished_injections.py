@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.guest_outages import guest_outages
 from pytest_pveha.judge.guest_stops import guest_stops
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.logbook.kinds import FaultEffect, FaultInject, Note
 from tests.corpus import journals
 

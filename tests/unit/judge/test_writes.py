@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.errors import Inconclusive
+from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.judge import data_loss, lost_writes, rebuild_slowdown, write_stall
 from pytest_pveha.judge.measures import writes as measures

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.cli.commands.judge import judged
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import EvidenceError
 from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.judge.verdict import dump, judge
 from pytest_pveha.logbook.evidence.seal import seal

@@ -12,8 +12,8 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from pytest_pveha.clock import SECOND, Instant, LiveClock
-from pytest_pveha.errors import EvidenceError, SiteBusy
+from pytest_pveha.base.clock import SECOND, Instant, LiveClock
+from pytest_pveha.base.errors import EvidenceError, SiteBusy
 from pytest_pveha.logbook.journal import FIRST, Journal, canonical_json, read
 from pytest_pveha.logbook.kinds import KINDS
 from tests.support.volatile import canonical

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.journal import canonical_json
 from pytest_pveha.logbook.kinds import (

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import EvidenceError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.logbook import Journal, OpenRuns, open_faults, open_runs, read
 
 PLAN = {"fault": "power-cut-1", "type": "PowerCut", "params": {"node": "pve1"}, "undo": {"verb": "on", "params": {}}}

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.errors import EvidenceError, UsageError
+from pytest_pveha.base.errors import EvidenceError, UsageError
 from pytest_pveha.logbook.operator_questions import OperatorAnswer, OperatorInbox
 
 RUN = "0a1b2c3d"

@@ -8,7 +8,7 @@ import pytest
 
 from pytest_pveha.logbook import upgrade
 from pytest_pveha.logbook.journal import read
-from pytest_pveha.logbook.rules import RULES
+from pytest_pveha.logbook.rules_version import RULES
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, fault, run_open
 
 UNANSWERED = {"id": "links", "answer": "cant_tell"}

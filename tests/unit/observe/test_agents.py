@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, SiteError, Unreachable
 from pytest_pveha.handles.cluster.cluster import GuestState
 from pytest_pveha.handles.guests.agent import AgentAway, Inside
 from pytest_pveha.handles.guests.guest import Guests

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.handles.guests.application import Host, Page
 from pytest_pveha.observe.watchers import applications
 from pytest_pveha.observe.watchers.applications import EchoProbe, PageProbe

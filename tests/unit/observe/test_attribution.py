@@ -7,7 +7,7 @@ import pytest
 
 from pytest_pveha.handles.cluster.cluster import RecentTask
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.state import attribution, traces
+from pytest_pveha.observe.state import activity_traces, attribution
 from pytest_pveha.observe.state.at_the_end import moved
 from pytest_pveha.observe.state.attribution import as_people_left_it, set_by_people, settings_as_left
 from pytest_pveha.observe.state.snapshot import Snapshot
@@ -65,7 +65,7 @@ def test_a_task_says_whose_work_it_is(
     sid: str, now: str, service: str, tasks: list[str], stays: bool, monkeypatch
 ) -> None:
     """Of what HA or a node did by itself, the run brings back the state that it found."""
-    monkeypatch.setattr(traces, "move_requests", lambda *_: [])
+    monkeypatch.setattr(activity_traces, "move_requests", lambda *_: [])
     services = {"vm:101": service or "started@n1"}
     there = replace(FOUND, guests={**FOUND.guests, sid: now}, services=services)
     watching = observer(*tasks)
@@ -112,7 +112,7 @@ def test_a_guest_that_powered_itself_off_stays_off(tasks: list[str], stays: bool
     """Unless it obeyed its node's shutdown, or was started again since."""
     there = replace(FOUND, guests={**FOUND.guests, "vm:107": "stopped@n1"})
     watching = observer(*tasks, guests=())
-    monkeypatch.setattr(traces, "power_offs", lambda *_: [("107", 110)])
+    monkeypatch.setattr(activity_traces, "power_offs", lambda *_: [("107", 110)])
     assert as_people_left_it(watching, FOUND, there).site == (there if stays else FOUND)
 
 

@@ -4,13 +4,13 @@ from itertools import count
 
 import pytest
 
+from pytest_pveha.base.passes import once_per_pass
 from pytest_pveha.handles.node import Processes
 from pytest_pveha.observe import audits
 from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.audits import CLUSTER, Scene, asked
 from pytest_pveha.observe.logs.journals import Journals
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.passes import once_per_pass
 from tests.support.fake_site import NOW, fake_node, fake_observer, manager, rows
 
 FOUND = Snapshot(

@@ -1,6 +1,6 @@
 """New entries about power and the watchdog in a BMC's log go into the journal."""
 
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.handles.bmc import SelEntry
 from pytest_pveha.observe.watchers.bmc_log import BmcLogs
 from tests.support.fake_site import fake_node, fake_observer, state

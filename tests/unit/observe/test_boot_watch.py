@@ -4,8 +4,8 @@ from collections.abc import Mapping
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.observe.boot_watch import QUIET, BootWatch
 from pytest_pveha.observe.offers import Offer
 from tests.support.fake_site import fake_observer

@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 from typing import Any, cast
 
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.observe.watchers.canary_writes import BUSY, CALM, LISTED, CanaryWrites, Reader, ReadRate
 from tests.support.fake_site import fake_observer, rows
 

@@ -4,13 +4,13 @@ from contextlib import nullcontext, suppress
 
 import pytest
 
-from pytest_pveha.errors import SiteError, Unreachable
+from pytest_pveha.base.errors import SiteError, Unreachable
+from pytest_pveha.base.passes import once_per_pass, one_pass
 from pytest_pveha.handles.ceph import CephStatus, shell
 from pytest_pveha.handles.ceph.maps import Mons
 from pytest_pveha.observe import ceph
 from pytest_pveha.observe.ceph_facts import ceph_map
 from pytest_pveha.observe.ceph_facts.ceph_map import ask_any_node, settled
-from pytest_pveha.passes import once_per_pass, one_pass
 from tests.support.fake_site import NODES, ManualClock, fake_observer, membership
 from tests.support.provision_kit import Played
 

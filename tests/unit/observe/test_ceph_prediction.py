@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_pveha.faults.fault import CephLoss, Reach
-from pytest_pveha.faults.safety.objections import data
+from pytest_pveha.faults.safety.objections import ceph_data
 from pytest_pveha.handles.ceph.maps import (
     CrushPlace,
     CrushRule,
@@ -299,9 +299,9 @@ def test_the_interlock_waits_a_while_for_groups_that_our_own_fault_unsettles(mon
     ceph = recorded("one down")
     clock = ManualClock(0)
     changing = replace(ceph, pgs=tuple(replace(pg, state=state) for pg in ceph.pgs))
-    monkeypatch.setattr(data, "read", lambda *_: changing if clock.seconds < lasts else ceph)
+    monkeypatch.setattr(ceph_data, "read", lambda *_: changing if clock.seconds < lasts else ceph)
     observer = fake_observer(clock=clock)
     monkeypatch.setattr(observer, "look", lambda: None)
     reach = Reach(frozenset(), ceph=CephLoss(degraded=True))
-    maps = data.CephSurvey(observer, None, reach)._steady_maps(reach, (0,))
+    maps = ceph_data.CephSurvey(observer, None, reach)._steady_maps(reach, (0,))
     assert (clock.seconds, without(maps, [0]).serves) == (waited, serves)

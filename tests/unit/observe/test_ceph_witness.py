@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.ceph import shell as ceph
 from pytest_pveha.handles.ceph.maps import Pg
 from pytest_pveha.observe.answer import no, yes

@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.base.clock import SECOND, LiveClock
+from pytest_pveha.base.errors import CantTell, SiteError
 from pytest_pveha.cli.describe.applications import _RECIPES
-from pytest_pveha.clock import SECOND, LiveClock
-from pytest_pveha.errors import CantTell, SiteError
 from pytest_pveha.handles.guests.application import Client, Host
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.handles.network import port_probe

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import ProtocolError, Unreachable
+from pytest_pveha.base.errors import ProtocolError, Unreachable
 from pytest_pveha.handles.cluster import configuration as files
 from pytest_pveha.handles.cluster.cluster import RecentTask
 from pytest_pveha.handles.cluster.configuration import MOUNTED, OTHER, RUNS, SAME, digests
@@ -20,9 +20,9 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration
 from pytest_pveha.observe.state.configuration import changes, compare, in_words, is_loss, unread
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.terms.changes import Change
 from pytest_pveha.terms.requests import ChangeRequest
 from pytest_pveha.terms.tasks import ChangeKind
+from pytest_pveha.terms.who_changed import Change
 from tests.support.fake_site import SOON, fake, fake_node, fake_observer, printed
 
 GUEST = """/etc/pve/nodes/{node}/qemu-server/101.conf:#notes

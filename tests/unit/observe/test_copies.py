@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import NotMet, PreflightRefused
+from pytest_pveha.base.errors import NotMet, PreflightRefused
 from pytest_pveha.handles.backup.backups import Backup
 from pytest_pveha.handles.backup.restored_guests import RestoredGuests, TaskState
 from pytest_pveha.handles.cluster.cluster import RecentTask
@@ -188,7 +188,7 @@ def test_only_a_crash_of_the_original_rejects(
 ) -> None:
     here = observer()
     monkeypatch.setattr("pytest_pveha.handles.guests.guest_process.pid", lambda node, sid: pid)
-    monkeypatch.setattr("pytest_pveha.observe.state.traces.power_offs", lambda node, since: [])
+    monkeypatch.setattr("pytest_pveha.observe.state.activity_traces.power_offs", lambda node, since: [])
     state(here.site.cluster, guests=rows(sid, node=node), guest_tasks=tasks, recent_tasks=tuple(tasks))
     assert untouched(replace(COPY, of=replace(COPY.of, sid=sid))).ask(here).verdict == verdict
 

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import AuthRefused
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import AuthRefused
 from pytest_pveha.handles.bmc import BmcAccess, LoginRefused
 from pytest_pveha.handles.node import BmcIdentity
 from pytest_pveha.handles.wire.bmc import NodeCommands

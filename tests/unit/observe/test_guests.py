@@ -5,8 +5,8 @@ from itertools import pairwise
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import NotMet
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import NotMet
 from pytest_pveha.handles.node import JournalLine
 from pytest_pveha.observe.answer import cant_tell, never, no, yes
 from pytest_pveha.observe.condition import Condition, each_of, wait_until

@@ -4,16 +4,16 @@ import re
 
 import pytest
 
-from pytest_pveha.clock import SECOND, LiveClock
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.clock import SECOND, LiveClock
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import JournalLine
 from pytest_pveha.handles.nodes.logs import whole_journal
 from pytest_pveha.handles.wire.ssh import CommandResult
+from pytest_pveha.observe.logs.bad_log_lines import Expected, expected
 from pytest_pveha.observe.logs.journals import Journals
-from pytest_pveha.observe.logs.news import Expected, expected
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.watchers.explained import RESETS, SETTLES, Explained
+from pytest_pveha.observe.watchers.explained_log_lines import RESETS, SETTLES, Explained
 from tests.support.fake_site import SOON, ManualClock, fake_node, fake_observer, manager, membership, printed, state
 
 HINT = "Hint: You are currently not seeing messages from other users and the system.\n"

@@ -3,8 +3,8 @@
 import pytest
 
 from pytest_pveha.handles.node import JournalLine
-from pytest_pveha.observe.logs.news import unexpected
-from pytest_pveha.readiness.warnings import unexplained, warned
+from pytest_pveha.observe.logs.bad_log_lines import unexpected
+from pytest_pveha.readiness.warnings_in_logs import unexplained, warned
 
 HARM = """\
 kernel: VERIFY3(0 == zap_add(zfsvfs->z_os, obj, name, 8, 1, &value, tx)) failed (0 == 17)

@@ -4,10 +4,10 @@ from ipaddress import ip_interface
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.handles.guests.application import Host
 from pytest_pveha.handles.guests.guest import Guest, TcpProbe
-from pytest_pveha.handles.network.services import Cards, cards
+from pytest_pveha.handles.network.used_servers import Cards, cards
 from pytest_pveha.observe.state.addresses import Addresses, floated_away, successor
 from pytest_pveha.observe.watchers.guest_processes import GuestProcesses
 from pytest_pveha.observe.watchers.new_addresses import NewAddresses

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Instant
+from pytest_pveha.base.clock import SECOND, Instant
 from pytest_pveha.handles.node import Processes
 from tests.support.fake_site import NOW, fake_node, fake_observer
 

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import HarmSeen, Unreachable
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import HarmSeen, Unreachable
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.ceph_facts.ceph_memory import CephMemory
 from pytest_pveha.observe.fault_times import FaultTimes

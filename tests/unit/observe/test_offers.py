@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.handles.guests.agent import Inside, ProgramResult
 from pytest_pveha.handles.guests.guest_sockets import LINUX_RANGE, TCP, UDP, Listening, Socket
 from pytest_pveha.handles.guests.guest_units import State, Unit
 from pytest_pveha.logbook.kinds import Services
 from pytest_pveha.observe.boot_watch import BootWatch
-from pytest_pveha.observe.comparison import STEADY, STEADY_AFTER_RESTART, Addresses, Comparison, Steadiness
+from pytest_pveha.observe.offer_comparison import STEADY, STEADY_AFTER_RESTART, Addresses, Comparison, Steadiness
 from pytest_pveha.observe.offers import Offer, offer_of, read_offer
 from tests.support.fake_site import NOW, FakeObserver, fake, fake_observer
 

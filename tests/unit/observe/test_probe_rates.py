@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.observe.watchers import sampler
 from pytest_pveha.observe.watchers.probe_rates import BUDGET, rates
 from pytest_pveha.observe.watchers.sampler import FAST, PROBE_TIMEOUT, PortTarget, Sampler

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.handles.ceph.status import CephStatus
 from pytest_pveha.handles.cluster.cluster import GuestRow, HaService, RecentTask
 from pytest_pveha.observe import progress

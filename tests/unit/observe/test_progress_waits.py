@@ -2,8 +2,8 @@
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import NotMet, Unreachable
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import NotMet, Unreachable
 from pytest_pveha.observe.answer import no, yes
 from pytest_pveha.observe.condition import Condition, each_of, wait_until
 from pytest_pveha.terms.finding import carried_by

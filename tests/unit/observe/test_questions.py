@@ -7,8 +7,8 @@ from typing import cast
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Clock, LiveClock
-from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError, StopAsked
+from pytest_pveha.base.clock import SECOND, Clock, LiveClock
+from pytest_pveha.base.errors import PreflightRefused, ProtocolError, SiteError, StopAsked
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.logbook.operator_questions import OperatorAnswer, OperatorInbox, Question
 from pytest_pveha.observe.operator import ask_operator

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 import pytest
 
-from pytest_pveha.clock import Clock
-from pytest_pveha.errors import AuthRefused, Unreachable
+from pytest_pveha.base.clock import Clock
+from pytest_pveha.base.errors import AuthRefused, Unreachable
 from pytest_pveha.observe.site_facts import reachable
 from pytest_pveha.observe.site_facts.reachable import Place, responding, try_api_ports
 from tests.support.fake_site import fake_node, fake_observer

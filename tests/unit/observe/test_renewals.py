@@ -9,9 +9,9 @@ from typing import Any, cast
 
 import pytest
 
+from pytest_pveha.base.clock import SECOND, Instant
+from pytest_pveha.base.errors import AuthRefused, PreflightRefused
 from pytest_pveha.cli.describe.lasting_trust import host_for
-from pytest_pveha.clock import SECOND, Instant
-from pytest_pveha.errors import AuthRefused, PreflightRefused
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.inventory import load
 from pytest_pveha.observe.site_facts.renewals import expiring, require_lasting_token

@@ -10,8 +10,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from pytest_pveha.clock import SECOND, LiveClock
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.base.clock import SECOND, LiveClock
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.handles.guests.application import Page
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.wire.web_page import WebPage

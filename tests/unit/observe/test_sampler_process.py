@@ -11,7 +11,7 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Decided, Instant, LiveClock
+from pytest_pveha.base.clock import SECOND, Decided, Instant, LiveClock
 from pytest_pveha.observe.watchers.sampler import PortTarget, Sampler
 from pytest_pveha.observe.watchers.sampler_process import SamplerProcess, sampler
 from tests.support.closed_ports import closed_port

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import SiteError, Unreachable
+from pytest_pveha.base.errors import SiteError, Unreachable
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import snapshot
 from pytest_pveha.observe.state.at_the_end import surroundings, without_trace

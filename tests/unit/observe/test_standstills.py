@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Instant, LiveClock
+from pytest_pveha.base.clock import SECOND, Instant, LiveClock
 from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.observe import standstills
 from pytest_pveha.observe.standstills import Reading, Standstills, lost_between

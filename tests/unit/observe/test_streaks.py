@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.records import SECOND
 from pytest_pveha.logbook.kinds import KINDS
 from pytest_pveha.observe.watchers.streaks import Streaks

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.guest_history import ends
 from pytest_pveha.judge.guest_outages import broken_tests
 from pytest_pveha.judge.guest_stops import guest_stops
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.logbook.kinds import AuditLine
 from pytest_pveha.observe.watchers.guest_processes import GuestProcesses
 from pytest_pveha.terms.move_harm import CRASHED

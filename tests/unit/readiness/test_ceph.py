@@ -11,8 +11,8 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Clock, Instant, LiveClock
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import SECOND, Clock, Instant, LiveClock
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.ceph import Ceph
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node

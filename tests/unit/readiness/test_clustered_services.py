@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.handles.guests.application import Client
 from pytest_pveha.handles.guests.guest import ClusteredService, Guest
 from pytest_pveha.readiness.check import REGISTERED

@@ -6,7 +6,7 @@ from pytest_pveha.handles.cluster.cluster import Rules
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.readiness.check import PARTS, by_subject
 from pytest_pveha.readiness.checks import checks_about
-from pytest_pveha.readiness.placed import Places, wherever_allowed
+from pytest_pveha.readiness.possible_nodes import Places, wherever_allowed
 from pytest_pveha.terms.finding import Code
 from tests.support.fake_site import fake_observer
 

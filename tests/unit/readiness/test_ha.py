@@ -6,7 +6,7 @@ from typing import Any, NoReturn
 
 import pytest
 
-from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, SiteError, Unreachable
 from pytest_pveha.handles.cluster.cluster import Cluster, GuestRow, Rules, Totem
 from pytest_pveha.handles.cluster.corosync import Ring
 from pytest_pveha.handles.cluster.ha_homes import homes
@@ -14,7 +14,7 @@ from pytest_pveha.handles.guests.agent import AgentAway
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.readiness.checks import checks_about
 from pytest_pveha.readiness.cluster import brought_home
-from pytest_pveha.readiness.silent import each_node_asked
+from pytest_pveha.readiness.silent_nodes import each_node_asked
 from tests.support.fake_site import NODES, SOON, fake_api, fake_node, fake_observer, guest, manager, rows
 
 

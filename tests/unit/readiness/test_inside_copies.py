@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import ProtocolError, ReplyLost
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import ProtocolError, ReplyLost
 from pytest_pveha.faults.backup_restore import node_with_newest
 from pytest_pveha.handles.backup.backups import Backup
 from pytest_pveha.handles.guests import guest_system

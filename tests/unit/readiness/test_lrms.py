@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Instant
+from pytest_pveha.base.clock import SECOND, Instant
 from pytest_pveha.handles.cluster.cluster import Exchange, HaService, Lrm, Manager
 from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.observe.clocks import wrong_clock

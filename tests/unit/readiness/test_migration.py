@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.readiness.migration import ways

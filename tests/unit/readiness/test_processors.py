@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_pveha.handles.guests.guest_devices import hardware
-from pytest_pveha.readiness import alike
+from pytest_pveha.readiness import aligned_versions
 from tests.support.fake_site import fake_observer
 
 COMMON = "fpu sse sse2 pni ssse3 sse4_1 sse4_2 popcnt cx16 aes avx avx2 bmi1 bmi2 f16c fma abm movbe xsave"
@@ -32,7 +32,7 @@ def test_features_that_the_other_node_lacks_are_named(cpu: str, home: str, other
         wanted={"vm:101": "started"},
         running_hardware=hardware({"cpu": cpu}),
     )
-    answer = alike._processors.ask(fake_observer(nodes=flags, cluster=cluster))
+    answer = aligned_versions._processors.ask(fake_observer(nodes=flags, cluster=cluster))
     assert answer.verdict == ("no" if lacking else "yes")
     found = [(one.subject, one.level, f"({lacking})" in one.details) for one in answer.findings]
     assert found == ([("vm:101", "warning", True)] if lacking else [])

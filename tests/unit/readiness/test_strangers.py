@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from pytest_pveha.errors import ProtocolError
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.readiness.backups import outside

@@ -12,9 +12,9 @@ from xml.etree import ElementTree
 
 import pytest
 
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.cli import main
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.recovery_times import measured
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.evidence import seal

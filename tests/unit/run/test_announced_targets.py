@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused, UsageError
+from pytest_pveha.base.errors import PreflightRefused, UsageError
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.faults.power import PowerCut

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.base.errors import UnsafeTarget, UsageError
 from pytest_pveha.cli import main
 from pytest_pveha.cli.commands.approve import RISKS_UNKNOWN
-from pytest_pveha.errors import UnsafeTarget, UsageError
 from pytest_pveha.inventory import InventoryFile, load, node_digest
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.run.approval import NAMESPACE, approve, approved, needed

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import NotMet, PreflightRefused, SiteError, StopAsked, Unreachable
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import NotMet, PreflightRefused, SiteError, StopAsked, Unreachable
 from pytest_pveha.handles.cluster.cluster import BackupJob, RunningTask
 from pytest_pveha.handles.cluster.tasks import RecentTask
 from pytest_pveha.observe.observer import Observer

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import SiteBusy, Unreachable
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import SiteBusy, Unreachable
 from pytest_pveha.run import cluster_hold
 from pytest_pveha.run.cluster_hold import ClusterHold
 from tests.support.fake_site import ManualClock

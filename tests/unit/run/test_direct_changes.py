@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_pveha.errors import UnsafeTarget
+from pytest_pveha.base.errors import UnsafeTarget
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.guests.guest import Nodes

@@ -7,7 +7,7 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.results.history import History
 from pytest_pveha.run.first_loss import is_first_loss, refused

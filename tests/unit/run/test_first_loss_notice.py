@@ -7,7 +7,7 @@ import pytest
 
 from pytest_pveha.judge.proofs import Cell, Proof
 from pytest_pveha.results.history import History
-from pytest_pveha.results.report.one_screen import COLUMNS
+from pytest_pveha.results.report.plan_screen import COLUMNS
 from pytest_pveha.run.planning.notices import first_loss_notice
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.terms.words import short

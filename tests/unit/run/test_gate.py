@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused
-from pytest_pveha.faults.safety.objections import manager, ourselves
+from pytest_pveha.base.errors import PreflightRefused
+from pytest_pveha.faults.safety.objections import manager, own_machine
 from pytest_pveha.inventory import load
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, wrong
 from pytest_pveha.readiness import boot
@@ -99,4 +99,4 @@ def test_a_lasting_objection_is_unsafe_in_readiness() -> None:
 
 @pytest.mark.parametrize(("consented", "levels"), [(True, ["warning"]), (False, [])])
 def test_a_read_only_token_never_fails_readiness(consented: bool, levels: list[str]) -> None:
-    assert [one.level for one in answer_of([ourselves.NO_PRIVILEGE()], consented=consented).findings] == levels
+    assert [one.level for one in answer_of([own_machine.NO_PRIVILEGE()], consented=consented).findings] == levels

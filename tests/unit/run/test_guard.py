@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused, Unreachable
+from pytest_pveha.base.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.crash import DaemonKilled, KernelCrash
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.maintenance import Maintenance

@@ -6,14 +6,14 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import PreflightRefused, UnsafeTarget
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import PreflightRefused, UnsafeTarget
 from pytest_pveha.faults.fault import Act, QuorumLoss, Reach
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.faults.safety.interlock import losses
 from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.inventory.people import Consent
+from pytest_pveha.inventory.responsibility import Consent
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.run import permission as permission_module
 from pytest_pveha.run.permission import Permission

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.inventory import InventoryFile, load, node_digest
 from pytest_pveha.inventory.rooms import third_room
 from pytest_pveha.results.report.plan import PlanPage

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from pytest_pveha.faults.catalogue import by_kind
-from pytest_pveha.results.report.one_screen import ROWS, with_short_lists
 from pytest_pveha.results.report.plan import PlanPage
+from pytest_pveha.results.report.plan_screen import ROWS, with_short_lists
 from pytest_pveha.results.report.price import HEADING
 from pytest_pveha.run.plan import canonical, parse
 from pytest_pveha.run.planning.answer import PreflightAnswer

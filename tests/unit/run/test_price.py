@@ -10,8 +10,8 @@ from pytest_pveha.inventory import load
 from pytest_pveha.logbook.kinds import GroupBoot, GuestOutlook, SharedBoot, Timed
 from pytest_pveha.results.report.price import price_lines
 from pytest_pveha.run.plan import PlacedGuest, PlanScene
+from pytest_pveha.run.planning.possible_victims import Strikes
 from pytest_pveha.run.planning.price import GUEST_BOOT, Rates, price
-from pytest_pveha.run.planning.strikes import Strikes
 from pytest_pveha.run.selection.suite_test import Pin
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.roles import Fit, any_node

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import Unrecorded
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import Unrecorded
 from pytest_pveha.logbook.journal import Journal, read
 from pytest_pveha.logbook.kinds import RunOpen, Seen
 from pytest_pveha.run.run_journal import RunJournal

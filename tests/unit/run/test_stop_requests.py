@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.faults.safety.dead_man import STOP, STORE
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.logbook.lease import Lease

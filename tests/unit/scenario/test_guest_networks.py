@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.faults.switches import SwitchPulled
 from pytest_pveha.handles.guests.guest_devices import NicLink, hardware
 from pytest_pveha.handles.network import pings
 from pytest_pveha.handles.network.pings import Ping
-from pytest_pveha.handles.network.ring_cards import RingWiring
+from pytest_pveha.handles.network.underlying_nics import RingWiring
 from pytest_pveha.observe.watchers.guest_networks import Crossing, NetworkProbes
 from pytest_pveha.scenario.guest_networks import _addresses_in, _Search, _to_ping
 

@@ -4,8 +4,8 @@ from contextlib import nullcontext
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.handles.connect import probed
 from pytest_pveha.handles.guests.guest import ClusteredService
 from pytest_pveha.inventory.workload import Probe

@@ -15,8 +15,8 @@ from pytest_pveha.api import (
     recovery_in_turn,
     recovery_time,
 )
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.handles.ceph.daemon import OsdDaemon
 from pytest_pveha.scenario import named_handles

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.handles.bmc import PowerOnly
 from pytest_pveha.hooks import fixtures
 from pytest_pveha.scenario.node_bmc import NodeBmc

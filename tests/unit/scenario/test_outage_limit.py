@@ -4,7 +4,7 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.handles.cluster.corosync import Quorum
 from pytest_pveha.scenario.objectives import Objective
 from pytest_pveha.scenario.scenario import Scenario

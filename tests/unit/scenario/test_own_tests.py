@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.judge import recovery_time, restore_time
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.destructive_marker import Declared

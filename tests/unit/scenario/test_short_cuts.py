@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import HarmSeen, NotMet
+from pytest_pveha.base.errors import HarmSeen, NotMet
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.session import FaultSession

@@ -176,8 +176,8 @@ def test_no_copy_of_a_built_in_test_is_refused():
 
 @pytest.fixture(autouse=True)
 def with_bmcs(monkeypatch):
-    monkeypatch.setattr("pytest_pveha.faults.means.controls", lambda inventory: {"pve1": None})
-    monkeypatch.setattr("pytest_pveha.faults.means.means_of", lambda node: "bmc")
+    monkeypatch.setattr("pytest_pveha.faults.power_methods.controls", lambda inventory: {"pve1": None})
+    monkeypatch.setattr("pytest_pveha.faults.power_methods.means_of", lambda node: "bmc")
 
 
 def mistakes_of(tmp_path, body, *breaks):

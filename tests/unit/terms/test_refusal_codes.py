@@ -7,10 +7,10 @@ from types import SimpleNamespace
 import pytest
 
 import pytest_pveha
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.judge import endings
 from pytest_pveha.logbook import kinds
-from pytest_pveha.run.ending import Ending
+from pytest_pveha.run.recorded_outcome import Ending
 from pytest_pveha.terms.refusals import NO_SPARE_PATH, refusal
 
 MESSAGE = "{bond0} of pve1 has no other member"

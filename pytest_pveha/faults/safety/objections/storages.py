@@ -3,14 +3,14 @@
 from collections.abc import Collection, Mapping
 from functools import cached_property
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, objection
 from pytest_pveha.faults.safety.objections.survey import FaultSurvey
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.node import ADDRESSES
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storage.on_nodes import OnNodes, storages_on_nodes
+from pytest_pveha.handles.storage.storages_on_nodes import OnNodes, storages_on_nodes
 from pytest_pveha.observe.site_facts.node_shares import NodeShares, node_shares
 from pytest_pveha.terms.finding import Finding
 

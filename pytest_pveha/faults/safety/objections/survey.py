@@ -5,8 +5,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from pytest_pveha.clock import READ, Deadline
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import READ, Deadline
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.handles.cluster.cluster import GuestRow, Membership, Rules, RunningTask
 from pytest_pveha.handles.guests.guest import Nodes

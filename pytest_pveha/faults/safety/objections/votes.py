@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from functools import cached_property
 
-from pytest_pveha.clock import READ
+from pytest_pveha.base.clock import READ
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, objection
 from pytest_pveha.faults.safety.objections.survey import CONFIG, FaultSurvey

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.servers.ceph.common import (
     RELEASE_NUMBERS,
     epoch_seconds,

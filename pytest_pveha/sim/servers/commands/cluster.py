@@ -4,8 +4,8 @@ those with a quorum device, and where nothing runs, on corosync 3.1.7 with coros
 import json
 from dataclasses import replace
 
-from pytest_pveha.sim.servers.commands.acts import attempt
 from pytest_pveha.sim.servers.commands.pvesh import pvesh
+from pytest_pveha.sim.servers.commands.refusable_requests import attempt
 from pytest_pveha.sim.servers.commands.registry import command, option, unknown_command
 from pytest_pveha.sim.servers.facts import NodeFacts, date_text
 from pytest_pveha.sim.servers.shell import Invocation, Result

@@ -5,7 +5,6 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
-from pytest_pveha.sim.servers.commands.acts import attempt
 from pytest_pveha.sim.servers.commands.disk_moves import move_disk
 from pytest_pveha.sim.servers.commands.new_guests import (
     clone,
@@ -15,6 +14,7 @@ from pytest_pveha.sim.servers.commands.new_guests import (
     with_macs,
     with_new_drives,
 )
+from pytest_pveha.sim.servers.commands.refusable_requests import attempt
 from pytest_pveha.sim.servers.commands.registry import command, long_options, option, unknown_command
 from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.shell import Invocation, Result

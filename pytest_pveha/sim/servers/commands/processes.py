@@ -2,7 +2,7 @@
 
 import re
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.servers.commands.registry import command, options
 from pytest_pveha.sim.servers.facts import DESCRIPTIONS, NodeFacts, date_text
 from pytest_pveha.sim.servers.shell import Invocation, Result

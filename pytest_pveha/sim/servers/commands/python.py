@@ -2,7 +2,7 @@
 
 import json
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.servers.commands import pings, rbd
 from pytest_pveha.sim.servers.commands.registry import command
 from pytest_pveha.sim.servers.shell import Invocation, Result

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from fnmatch import fnmatchcase
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.servers.commands.going_down import go_down
 from pytest_pveha.sim.servers.commands.registry import command, options
 from pytest_pveha.sim.servers.facts import DESCRIPTIONS, NodeFacts, UnitStatus

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 lazy from pytest_pveha.sim.timeline import ScheduledEvent
 lazy from pytest_pveha.sim.world.ceph.cluster_map import CephMap
 lazy from pytest_pveha.sim.world.ceph.progress import ProgressEvents

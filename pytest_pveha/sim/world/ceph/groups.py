@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Protocol
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world.ceph.model import Group
 lazy from pytest_pveha.sim.world.ceph.core import CephCore
 lazy from pytest_pveha.sim.world.ceph.io import Io

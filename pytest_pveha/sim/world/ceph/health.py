@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import cached_property
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.ceph_spec import COMPLAINTS
 from pytest_pveha.sim.world.ceph.digest import PgRow
 lazy from pytest_pveha.sim.world.ceph.cluster import Ceph

@@ -6,7 +6,7 @@ group is enough to stall it. A guest whose node is cut off from the public netwo
 Ceph 18.2.7, tests/real_runs/ceph).
 """
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world.ceph.model import Group, Pool
 lazy from pytest_pveha.sim.world.ceph.core import CephCore
 

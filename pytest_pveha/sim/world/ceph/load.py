@@ -7,7 +7,7 @@ typical for disks, not measured.
 from collections import Counter
 from typing import Any
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world.model import Node
 lazy from pytest_pveha.sim.world.ceph.core import CephCore
 lazy from pytest_pveha.sim.world.ceph.io import Io

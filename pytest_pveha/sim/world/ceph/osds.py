@@ -10,7 +10,7 @@ the cluster network alone a stall of 25 s.
 
 from collections.abc import Iterable
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world.ceph.model import Osd
 lazy from pytest_pveha.sim.world.ceph.cluster_map import CephMap
 lazy from pytest_pveha.sim.world.ceph.progress import ProgressEvents

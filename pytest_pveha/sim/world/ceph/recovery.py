@@ -4,7 +4,7 @@ An OSD takes part in one copy as the source and in one as the target (osd_max_ba
 target that is too full. Source: Ceph's documentation, osd_max_backfills, backfillfull_ratio, osd set.
 """
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world.ceph.model import Group, RecoveryJob
 lazy from pytest_pveha.sim.world.ceph.cluster_map import CephMap
 

@@ -7,7 +7,7 @@ an hour it stays failed until ``systemctl reset-failed``. Source: Ceph's unit fi
 
 from collections.abc import Callable
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world.ceph.model import description, kind_of
 from pytest_pveha.sim.world.ceph.osds import REPORTED, Osds
 from pytest_pveha.sim.world.model import Node, UnitState

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.spec import GIB
 from pytest_pveha.sim.world.configs import config_of, new_uuid, rewrite
 from pytest_pveha.sim.world.model import Guest, Node

@@ -15,7 +15,7 @@ from typing import Any
 
 from ruamel.yaml import YAML
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.sim.world.world import World
 from tests.oracle import Broken, Violation, signed_record
 from tests.oracle.records import KILLED

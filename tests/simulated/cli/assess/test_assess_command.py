@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
+from pytest_pveha.base.errors import AuthRefused, Unreachable
 from pytest_pveha.cli import main
 from pytest_pveha.cli.assess import checking, drawing, text
 from pytest_pveha.cli.assess.assessment import SINGLE_PARTS, Assessment
 from pytest_pveha.cli.assess.checking import Checked
 from pytest_pveha.cli.assess.page import page
 from pytest_pveha.cli.commands import assess
-from pytest_pveha.errors import AuthRefused, Unreachable
 from pytest_pveha.readiness.check import REGISTERED
 from pytest_pveha.terms import finding_order as order
 from pytest_pveha.terms.finding import CODES, Finding

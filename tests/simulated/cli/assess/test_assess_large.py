@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.handles.wire.piped_shell import PipedShell
 from pytest_pveha.handles.wire.pve_api import PveApi
 from pytest_pveha.terms import site_size

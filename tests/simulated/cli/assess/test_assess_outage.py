@@ -9,7 +9,7 @@ import pytest
 from pytest_pveha.cli.assess import drawing
 from pytest_pveha.cli.assess.assessment import Assessment
 from pytest_pveha.cli.assess.outage import OutageFacts
-from pytest_pveha.cli.assess.situation import Situation, situation
+from pytest_pveha.cli.assess.outage_text import Situation, situation
 from pytest_pveha.handles.ceph.api import PoolSize
 from pytest_pveha.handles.ceph.status import CephStatus
 from pytest_pveha.handles.cluster.cluster import NOBODY, GuestRow, HaService, Lrm, Membership

@@ -12,12 +12,12 @@ from urllib.parse import urlencode
 
 import pytest
 
+from pytest_pveha.base.clock import SECOND, LiveClock
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.cli.assess import text
 from pytest_pveha.cli.assess.assessment import Assessment, assess_cluster
 from pytest_pveha.cli.assess.page import page
 from pytest_pveha.cli.assess.ways_in import as_root, by_token
-from pytest_pveha.clock import SECOND, LiveClock
-from pytest_pveha.errors import Unreachable
 from pytest_pveha.handles.wire import pve_api
 from pytest_pveha.handles.wire.piped_shell import LocalMachine, PipedShell
 from pytest_pveha.handles.wire.ssh import CommandResult

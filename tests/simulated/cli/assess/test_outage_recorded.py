@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.cli.assess.assessment import assess_cluster
-from pytest_pveha.cli.assess.situation import Situation
+from pytest_pveha.cli.assess.outage_text import Situation
 from pytest_pveha.cli.assess.ways_in import as_root
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import Unreachable
 from pytest_pveha.handles.wire.piped_shell import LocalMachine, PipedShell
 from pytest_pveha.handles.wire.ssh import CommandResult
 from tests.simulated.cli.assess.assess_kit import silent

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, SiteError, Unreachable
 from pytest_pveha.handles.wire.piped_shell import LocalMachine, PeerNode, PipedShell, own_ssh
 from pytest_pveha.handles.wire.pvesh import Pvesh, PveshShell
 

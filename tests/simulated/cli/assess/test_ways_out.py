@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.cli.assess import page, text
-from pytest_pveha.cli.assess.stuck import ways_out_of
+from pytest_pveha.cli.assess.stuck_guests import ways_out_of
 from pytest_pveha.cli.runbook.ways_out import FROZEN, WITHOUT_DISK, WayOut
 from pytest_pveha.handles.cluster.cluster import NOBODY, HaService
 from tests.simulated.cli.assess.assess_kit import played

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.logbook.journal import Journal
 from tests.simulated.cli.commands.cli_kit import Realish, Shell, new_shell
 from tests.support.real_style import paced_site

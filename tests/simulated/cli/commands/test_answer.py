@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.inventory import load

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha import cli
+from pytest_pveha.base.errors import InventoryError
 from pytest_pveha.cli.named_tests import suite_tests
-from pytest_pveha.errors import InventoryError
 from pytest_pveha.inventory import load
 from pytest_pveha.run.planning import catalogue
 from pytest_pveha.run.planning.codes import check_levels, every_code

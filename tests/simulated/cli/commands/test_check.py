@@ -11,7 +11,7 @@ from pytest_pveha.cli.commands import check
 from pytest_pveha.inventory import load, node_digest
 from pytest_pveha.readiness.check import NO_RIGHT
 from pytest_pveha.run.planning.answer import PreflightAnswer
-from pytest_pveha.run.planning.documents import ask_papers
+from pytest_pveha.run.planning.key_and_runbook import ask_papers
 from pytest_pveha.run.result_files import declared_key
 from pytest_pveha.terms.refusals import SITE_UNREADABLE
 from tests.simulated.cli.commands.cli_kit import EXAMPLE, ROOT, SIMULATED, Realish, Shell

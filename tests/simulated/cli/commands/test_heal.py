@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.process import attach, start

@@ -12,8 +12,8 @@ import pytest
 from pytest_pveha.inventory import load
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.run import run_list
-from pytest_pveha.run.present import look
 from pytest_pveha.run.read_only import visited
+from pytest_pveha.run.read_present_site import look
 from tests.simulated.cli.commands.cli_kit import BACKSTOP, ROOT, SIMULATED, Realish, Shell
 from tests.simulated.cli.commands.job_commands import JENKINS, SYSTEMD, begin, commands_of
 from tests.support.real_style import write

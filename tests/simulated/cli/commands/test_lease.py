@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.handles.cluster.cluster_lease import ClusterLease
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.inventory import load

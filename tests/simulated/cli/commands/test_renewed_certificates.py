@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.handles.wire.first_contact import certificate
 from pytest_pveha.inventory import load
 from pytest_pveha.inventory.cluster import Api

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import EvidenceError, UsageError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import EvidenceError, UsageError
 from pytest_pveha.judge.verdict import dump, judge
 from pytest_pveha.logbook.evidence.seal import seal
 from pytest_pveha.logbook.journal import Journal, read

@@ -9,7 +9,7 @@ import pytest
 from pytest_pveha import cli
 from pytest_pveha.cli.commands.run import command
 from pytest_pveha.cli.pytest_command import pytest_command, with_paths
-from pytest_pveha.run.selection import rest
+from pytest_pveha.run.selection import remaining_tests
 from tests.simulated.cli.commands.cli_kit import ROOT, SIMULATED, Shell
 
 
@@ -76,7 +76,7 @@ def test_own_tests_are_found_without_a_configuration(tmp_path: Path, monkeypatch
 
 @pytest.mark.parametrize(("typed", "printed"), [("--lf", "--lf --lfnf none"), ("--lf --lfnf=all", "--lf --lfnf=all")])
 def test_a_printed_last_failed_selects_nothing_without_a_failure(typed: str, printed: str) -> None:
-    assert rest.command(typed.split(), Path("run")) == f"pytest {printed} --pveha-continue=run"
+    assert remaining_tests.command(typed.split(), Path("run")) == f"pytest {printed} --pveha-continue=run"
 
 
 @pytest.mark.slow

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.sim.defects import DEFECTS, Site
-from pytest_pveha.sim.points import ANSWERS, EVENTS
+from pytest_pveha.sim.hook_points import ANSWERS, EVENTS
 from tests.simulated.cli.commands.cli_kit import BACKSTOP, EXAMPLE, SIMULATED, Shell
 
 

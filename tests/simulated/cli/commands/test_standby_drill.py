@@ -10,7 +10,7 @@ from pytest_pveha.acceptance.proving.standby_guests import DRILL
 from pytest_pveha.acceptance.repetition import due_run
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.inventory import load
-from pytest_pveha.run.present import PresentSite
+from pytest_pveha.run.read_present_site import PresentSite
 from pytest_pveha.terms.completeness import State
 from tests.simulated.cli.commands.test_init import described, undescribed
 from tests.support import whole_run

@@ -14,10 +14,10 @@ from pathlib import Path
 
 import pytest
 
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli import main
 from pytest_pveha.cli.commands.incident import parse_since
-from pytest_pveha.errors import UsageError
-from pytest_pveha.incident.files import read_files
+from pytest_pveha.incident.exported_journals import read_files
 from pytest_pveha.incident.outages import Incident, examine
 from pytest_pveha.logbook.evidence.manifest import check_manifest
 from pytest_pveha.results.history import read_runs

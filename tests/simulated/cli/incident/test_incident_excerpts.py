@@ -10,10 +10,10 @@ from random import Random
 
 import pytest
 
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli import main
-from pytest_pveha.errors import UsageError
-from pytest_pveha.incident import files, page, stored, text
-from pytest_pveha.incident.files import read_files
+from pytest_pveha.incident import exported_journals, page, stored_outages, text
+from pytest_pveha.incident.exported_journals import read_files
 from pytest_pveha.incident.outages import Incident, examine
 from tests.simulated.cli.incident.incident_kit import NOW, STAMPS, Row, at, exported, night, part
 
@@ -48,7 +48,7 @@ def paste(tmp_path: Path) -> Paste:
         path = tmp_path / "hv1.log"
         path.write_text(re.sub(r"(?m)^(\d\d:\S+)", r"Dec 12 \1 hv1", "\n".join(lines)))
         result = examine(read_files([path], NOW), -inf, NOW)
-        json.dumps(stored.to_json(result), allow_nan=False)
+        json.dumps(stored_outages.to_json(result), allow_nan=False)
         assert ("No outage" in "\n".join(text.terminal(result))) is (result.verdict == "ok")
         return result
 
@@ -81,7 +81,7 @@ def test_memory_pressure_before_an_outage_is_quoted(paste: Paste) -> None:
 
 @pytest.mark.parametrize("packed", [False, True])
 def test_a_file_beyond_the_limit_is_refused(packed: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(files, "LARGEST_GIB", 2**-20)
+    monkeypatch.setattr(exported_journals, "LARGEST_GIB", 2**-20)
     lines = b"Dec 12 02:17:01 hv1 CRON[1]: session closed\n" * 100
     (tmp_path / "hv1.log").write_bytes(gzip.compress(lines) if packed else lines)
     with pytest.raises(UsageError, match="GiB"):

@@ -7,7 +7,7 @@ import pytest
 from pytest_pveha.handles.bmc import SelEntry
 from pytest_pveha.handles.wire.bmc import Event
 from pytest_pveha.incident.boots import Bounds
-from pytest_pveha.incident.live import add_bmc_log
+from pytest_pveha.incident.live_journals import add_bmc_log
 from pytest_pveha.incident.outages import PastOutage
 from tests.simulated.cli.incident.incident_kit import Row, at, examined, kinds, part
 

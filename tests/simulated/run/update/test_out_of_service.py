@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.handles.cluster.cluster import RunningTask
 from pytest_pveha.logbook.open_runs import awaited_node

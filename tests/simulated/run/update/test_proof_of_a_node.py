@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.judge import updated_versions
 from pytest_pveha.judge.records import RunFacts
 from pytest_pveha.logbook.kinds import NodeUpdate, Trial, UpdateBaseline, UpdatedSoftware

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.errors import NotMet, PreflightRefused, Unreachable
+from pytest_pveha.base.errors import NotMet, PreflightRefused, Unreachable
 from pytest_pveha.faults.update import NodeUpdated
 from pytest_pveha.handles.nodes.boot import NETWORK
 from pytest_pveha.handles.nodes.system import SCHEDULED

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.errors import UnsafeTarget
+from pytest_pveha.base.errors import UnsafeTarget
 from pytest_pveha.hooks.update import UpdateSession
 from pytest_pveha.logbook.kinds import NodeUpdate, UpdateBaseline
 from pytest_pveha.run.assignment import Staging

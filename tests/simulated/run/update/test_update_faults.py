@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.errors import Interrupted, PreflightRefused, StopAsked
+from pytest_pveha.base.errors import Interrupted, PreflightRefused, StopAsked
 from pytest_pveha.faults.ceph import OsdNooutSet
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.heal_fault import HEAL_PATIENCE

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.cli import main
-from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.update import NodeUpdated
 from pytest_pveha.faults.update_command import UpdateCommand, filled
 from pytest_pveha.hooks.update import UpdateSession

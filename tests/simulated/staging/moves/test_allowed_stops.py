@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.faults.safety.heartbeat import LOST_AFTER
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.site import Site

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.errors import HealFailed
+from pytest_pveha.base.errors import HealFailed
 from pytest_pveha.faults.guest import GuestKilled, GuestMoved
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.logbook.journal import read

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import HealFailed, Interrupted, NotMet, PreflightRefused, Unreachable
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import HealFailed, Interrupted, NotMet, PreflightRefused, Unreachable
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.logbook.kinds import FaultInject, Trial

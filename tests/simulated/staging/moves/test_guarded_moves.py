@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.errors import HealFailed, PreflightRefused, StopAsked
+from pytest_pveha.base.errors import HealFailed, PreflightRefused, StopAsked
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.results.history import History

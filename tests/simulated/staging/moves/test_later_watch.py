@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Instant
-from pytest_pveha.errors import PreflightRefused, StopAsked, Unreachable
+from pytest_pveha.base.clock import SECOND, Instant
+from pytest_pveha.base.errors import PreflightRefused, StopAsked, Unreachable
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.logbook.kinds import AboutFault, FaultPlan
 from pytest_pveha.staging.moves.later_watch import EXPLAINS

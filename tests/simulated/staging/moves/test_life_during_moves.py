@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused
 from tests.simulated.staging.moves.night_kit import HOME, Night, guest
 
 

@@ -7,14 +7,14 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused, Unreachable
+from pytest_pveha.base.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.handles.cluster.cluster import Cluster
-from pytest_pveha.handles.cluster.preconditions import Preconditions
+from pytest_pveha.handles.cluster.migration_preconditions import Preconditions
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.site_facts import move_facts
-from pytest_pveha.readiness.alike import _processors
+from pytest_pveha.readiness.aligned_versions import _processors
 from pytest_pveha.readiness.host_settings import pending_changes
 from pytest_pveha.readiness.way_home import way_home
 from pytest_pveha.run.assignment import Staging

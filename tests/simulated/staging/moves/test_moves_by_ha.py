@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import HealFailed, PreflightRefused
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import HealFailed, PreflightRefused
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.staging.moves import planned_moves

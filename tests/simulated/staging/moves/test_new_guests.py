@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.sim.world.replacement import replace_guest
 from tests.simulated.staging.moves.night_kit import HOME, Night, guest
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.sim.servers import api_backups
 from pytest_pveha.sim.world import backup_job
 from pytest_pveha.terms.finding import carried_by

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import HealFailed, Interrupted, PreflightRefused
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.base.errors import HealFailed, Interrupted, PreflightRefused
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.handles.guests.guest import Guest as WatchedGuest
 from pytest_pveha.logbook.kinds import BootLine, Seen, Services

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.sim.defects.site import Site
 from pytest_pveha.staging.moves.ring_watch import RingWatch, await_calm, shared_link

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.errors import HealFailed, PreflightRefused
+from pytest_pveha.base.errors import HealFailed, PreflightRefused
 from pytest_pveha.faults.safety.heartbeat import LOST_AFTER
 from pytest_pveha.faults.safety.runs_on_nodes import remembered
 from pytest_pveha.logbook.kinds import StageLine

@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_pveha.errors import HealFailed, PreflightRefused, SiteError, Unreachable
+from pytest_pveha.base.errors import HealFailed, PreflightRefused, SiteError, Unreachable
 from pytest_pveha.handles.cluster.cluster import Cluster
-from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.observe.site_facts import migration_versions
 from pytest_pveha.observe.state.snapshot import take
-from pytest_pveha.readiness import alike
+from pytest_pveha.readiness import aligned_versions
 from pytest_pveha.run.evacuations import Evacuations
 from pytest_pveha.run.planning.readiness import risks_of_versions
 from pytest_pveha.staging.healing.site_as_found import heal_site
@@ -48,12 +48,12 @@ def downgrades(night):
     ],
 )
 def test_only_nodes_of_one_release_that_are_as_the_run_found_them_may_differ(source, target, found, allowed):
-    assert (not routes.objection("a", "b", {"a": source, "b": target}, found)) == allowed
+    assert (not migration_versions.objection("a", "b", {"a": source, "b": target}, found)) == allowed
 
 
 def test_a_package_that_only_one_node_names_is_no_permission():
     with pytest.raises(SiteError, match="pve-qemu-kvm"):
-        routes.objection("a", "b", {"a": OLD, "b": {"pve-manager": "9.1.12"}}, {})
+        migration_versions.objection("a", "b", {"a": OLD, "b": {"pve-manager": "9.1.12"}}, {})
 
 
 def test_no_guest_migrates_while_a_version_cannot_be_read(monkeypatch):
@@ -102,7 +102,7 @@ def test_failback_stays_off_if_the_node_comes_back_older(ending):
 def test_an_ordinary_run_uses_a_cluster_whose_versions_differ():
     night = Night(guest(201))
     with_versions(night, "9.1.12", OTHERS)
-    night.observer.found_software = {node: routes.software(night.site, node) for node in night.world.nodes}
+    night.observer.found_software = {node: migration_versions.software(night.site, node) for node in night.world.nodes}
     night.empty()
     assert (night.end(), night.told("guest_migrated"), night.where(201)) == ([], [201, 201], HOME)
 
@@ -110,7 +110,7 @@ def test_an_ordinary_run_uses_a_cluster_whose_versions_differ():
 @pytest.mark.parametrize(("version", "risks"), [("9.1.9", 0), ("9.1.12", 1)])
 def test_the_plan_announces_migrations_to_older_packages(version, risks):
     nodes = [{"name": f"pve{at}", "nodeid": at, "version": version if at == 1 else "9.1.9"} for at in (1, 2, 3)]
-    check = alike._versions
+    check = aligned_versions._versions
     findings = check.ask(Played(nodes=nodes).observer).found(check.code, check.title)
     assert len(risks_of_versions(findings)) == risks
 

@@ -5,14 +5,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import ProtocolError, Unreachable
 from pytest_pveha.cli.assess.ways_in import init_options
 from pytest_pveha.cli.describe import network_blocks, node_addresses
 from pytest_pveha.cli.describe.access import Access
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.forwards import Forwards
 from pytest_pveha.cli.describe.node_addresses import AddressSearch, NodeAddress
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import ProtocolError, Unreachable
 from pytest_pveha.handles.wire.piped_shell import OwnSsh
 
 PRIVATE = "198.51.100.2"

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.cli.describe import applications, guest_blocks
 from pytest_pveha.cli.describe.applications import Proposal, proposal
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.guest_blocks import MOST_COMMANDS, affordable
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.guests.application import Page
 
 CLOCK = LiveClock()

@@ -5,12 +5,12 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.base.errors import InventoryError, UsageError
 from pytest_pveha.cli.describe.changes import InventoryChange, apply, changes
 from pytest_pveha.cli.describe.draft import Draft, by_id
 from pytest_pveha.cli.describe.files import data_of, record_of, recorded, updated, write_new
 from pytest_pveha.cli.describe.forwards import Forwards
 from pytest_pveha.cli.output import write_file
-from pytest_pveha.errors import InventoryError, UsageError
 
 BEFORE = {
     "site": {"name": "lab"},

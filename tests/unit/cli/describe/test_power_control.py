@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from pytest_pveha.cli.describe.draft import Draft, Machine
-from pytest_pveha.cli.describe.people import fill_in
+from pytest_pveha.cli.describe.interview import fill_in
 from pytest_pveha.cli.describe.power_control import choose_power
 from pytest_pveha.cli.describe.yaml_text import YamlText
 from pytest_pveha.inventory import load

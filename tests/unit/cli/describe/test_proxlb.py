@@ -4,7 +4,7 @@ from ruamel.yaml import YAML
 
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.proxlb import propose_for_tags
-from pytest_pveha.inventory.people import NeverTouch
+from pytest_pveha.inventory.responsibility import NeverTouch
 from pytest_pveha.inventory.workload import Service
 from tests.support.fake_site import rows
 

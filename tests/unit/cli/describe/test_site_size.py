@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli.commands.check import warnings
 from pytest_pveha.cli.describe.access import refuse_large
-from pytest_pveha.errors import UsageError
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.inventory import load
 from tests.support.fake_site import ManualClock, fake, membership, rows

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.cli.describe.people import fill_in
+from pytest_pveha.cli.describe.interview import fill_in
 from pytest_pveha.cli.describe.yaml_text import YamlText
 from pytest_pveha.inventory import load
 from tests.unit.cli.describe.test_power_control import Typist, site

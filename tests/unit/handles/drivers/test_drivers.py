@@ -7,7 +7,7 @@ from typing import Literal
 import pytest
 from jsonschema import Draft202012Validator
 
-from pytest_pveha.errors import InventoryError
+from pytest_pveha.base.errors import InventoryError
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.driver import BmcDriver, Place
 from pytest_pveha.inventory import driver, json_schema, load

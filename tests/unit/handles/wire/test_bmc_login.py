@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.clock import SECOND, Instant, LiveClock
+from pytest_pveha.base.clock import SECOND, Instant, LiveClock
 from pytest_pveha.handles.wire.bmc_login import AGAIN, Login, LoginRefused, RefusedLogins
 
 

@@ -10,8 +10,8 @@ import requests
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.clock import LiveClock
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.wire import redfish
 from pytest_pveha.handles.wire.bmc import BmcAccess, PowerReading, SelEntry
 from pytest_pveha.handles.wire.redfish import RedfishBmc

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND, LiveClock
-from pytest_pveha.errors import TimedOut, Unreachable
+from pytest_pveha.base.clock import SECOND, LiveClock
+from pytest_pveha.base.errors import TimedOut, Unreachable
 from pytest_pveha.handles.wire import name_lookup
 from pytest_pveha.handles.wire.tcp import Address, Hold
 from pytest_pveha.observe.site_facts import reachable

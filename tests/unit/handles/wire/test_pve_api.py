@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import Deadline, Instant, LiveClock
-from pytest_pveha.errors import ProtocolError, TimedOut, Unreachable, UsageError
+from pytest_pveha.base.clock import Deadline, Instant, LiveClock
+from pytest_pveha.base.errors import ProtocolError, TimedOut, Unreachable, UsageError
 from pytest_pveha.handles.wire.form_client import Response
 from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Trust, _plain, _Serializer, _words
 from pytest_pveha.handles.wire.ssh import Ssh, SshTarget, quote

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.errors import EvidenceError
+from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.logbook.evidence.manifest import check_manifest, write_manifest
 from pytest_pveha.logbook.evidence.seal import seal
 from pytest_pveha.logbook.evidence.verify import VerifyReport, verify_run
-from pytest_pveha.logbook.rules import RULES
+from pytest_pveha.logbook.rules_version import RULES
 from pytest_pveha.results.report.html import verification_commands
 
 WHO = "ha-team@example.org"

@@ -13,9 +13,9 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 
-from pytest_pveha.errors import BadSignature, EvidenceError
+from pytest_pveha.base.errors import BadSignature, EvidenceError
+from pytest_pveha.base.whole_files import text_of
 from pytest_pveha.logbook.evidence import sshsig
-from pytest_pveha.whole_files import text_of
 
 pytestmark = pytest.mark.skipif(shutil.which("ssh-keygen") is None, reason="ssh-keygen is not installed")
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_pveha.handles.cluster.cluster import HaService
-from pytest_pveha.handles.cluster.preconditions import Preconditions
+from pytest_pveha.handles.cluster.migration_preconditions import Preconditions
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.observe.failover.evacuation import Evacuation, evacuation
 from pytest_pveha.observe.failover.model import FailoverState, suitable

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import UsageError
+from pytest_pveha.base.errors import UsageError
 from pytest_pveha.results.comparison.baseline import choose, pin, pinned, unpin, up_to
 from pytest_pveha.results.comparison.changes import changes, opening, updates
 from pytest_pveha.results.comparison.comparison import between

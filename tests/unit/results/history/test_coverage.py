@@ -9,11 +9,11 @@ import pytest
 
 from pytest_pveha.faults.rooms import SwitchLoss
 from pytest_pveha.faults.storage import StorageCut
-from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.proofs import Cell, provable
 from pytest_pveha.judge.verdict import dump, judge
 from pytest_pveha.logbook.evidence.manifest import write_manifest
-from pytest_pveha.logbook.rules import RULES
+from pytest_pveha.logbook.rules_version import RULES
 from pytest_pveha.results.history import History, history, plain
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed, fault, replaced, run_open
 from tests.support.proofs import shown_by

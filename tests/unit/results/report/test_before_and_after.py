@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.results.report import compared, files
+from pytest_pveha.results.report import comparison_text, files
 from pytest_pveha.results.report.before_and_after import before_and_after
 from pytest_pveha.results.report.key_figures import figures
 from pytest_pveha.results.report.stored_run import ComparedFigure, StoredRun
-from pytest_pveha.results.report.values import read_verdict
+from pytest_pveha.results.report.verdict_values import read_verdict
 from tests.support import report_samples as samples
 from tests.unit.results.report.test_summary import comparison, slower
 
@@ -66,5 +66,5 @@ def test_without_an_update_page_one_compares_only_what_got_worse(state: str, is_
 )
 def test_only_a_small_difference_is_called_the_same(before: float, now: float, percent: int | None, word: str) -> None:
     row = ComparedFigure.from_json(slower("same", before=before, now=now, percent=percent))
-    assert compared.word(row) == word
-    assert word == "same" or "%" not in compared.row_in_words(row)
+    assert comparison_text.word(row) == word
+    assert word == "same" or "%" not in comparison_text.row_in_words(row)

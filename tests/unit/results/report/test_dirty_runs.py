@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.results.report import results
+from pytest_pveha.results.report import result_texts
 from pytest_pveha.results.report.findings import findings
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
@@ -14,7 +14,7 @@ from tests.support.report_samples import with_record
 POWER = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
 
 
-@pytest.mark.parametrize(("injects", "word"), [(True, results.FAILED), (False, results.UNCLEAR)])
+@pytest.mark.parametrize(("injects", "word"), [(True, result_texts.FAILED), (False, result_texts.UNCLEAR)])
 def test_only_a_fault_that_was_injected_can_have_failed(injects: bool, word: str) -> None:
     entries = changed(accepted_run(), "test.close", outcome="error", error="HealFailed", reason="vm:102 isn't back")
     entries = changed(changed(entries, "test.open", id=POWER), "run.open", selected=[{"id": POWER, "title": ""}])
@@ -23,5 +23,5 @@ def test_only_a_fault_that_was_injected_can_have_failed(injects: bool, word: str
     run = StoredRun.read(verdict, with_record({"power-cut": State.MISSING}))
     assert verdict["verdict"] == "dirty"
     assert [(row.name, row.word) for row in summarise(run).results] == [("Power cut", word)]
-    assert [results.word_of_test(test) for test in run.verdict.tests if test.id == POWER] == [word]
+    assert [result_texts.word_of_test(test) for test in run.verdict.tests if test.id == POWER] == [word]
     assert [problem.badge.text for problem in findings(run) if POWER in problem.tests] == [word]

@@ -2,7 +2,7 @@
 
 from pytest_pveha.judge.stored_verdict import GuestStops, Outage
 from pytest_pveha.results.report import downtime, scope
-from pytest_pveha.results.report.values import read_verdict
+from pytest_pveha.results.report.verdict_values import read_verdict
 
 
 def outage(guest, cause, low, high, observed="port"):

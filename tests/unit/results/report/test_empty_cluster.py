@@ -5,7 +5,7 @@ import pytest
 from pytest_pveha.judge.stored_come_back import ComeBack
 from pytest_pveha.logbook.kinds import RecoveryTimes, Timed
 from pytest_pveha.observe.failover.memory import room_despite_a_loss, room_on_each_node
-from pytest_pveha.results.report.hand_over import HandOver
+from pytest_pveha.results.report.without_ha_guests import HandOver
 
 GIB = 2**30
 

@@ -19,7 +19,7 @@ from pytest_pveha.logbook.journal import read
 from pytest_pveha.results.report import junit
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.terminal import summary_lines
-from pytest_pveha.results.report.values import read_test
+from pytest_pveha.results.report.verdict_values import read_test
 from tests.support.journal_builder import Entry, accepted_run, chained, changed, without
 from tests.support.report_samples import report_html
 from tests.unit.judge.test_verdict import any_entry

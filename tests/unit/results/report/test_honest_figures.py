@@ -5,8 +5,8 @@ import pytest
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.judge.stored_verdict import Outage
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.results.report import downtime, results, scenarios
-from pytest_pveha.results.report.values import read_verdict
+from pytest_pveha.results.report import downtime, result_texts, scenarios
+from pytest_pveha.results.report.verdict_values import read_verdict
 from tests.corpus import journals
 
 
@@ -39,15 +39,15 @@ def test_a_guest_that_was_never_seen_down_gets_no_warning(real_tests):
 
 
 def test_the_table_of_tests_shows_the_figure_of_page_one(real_tests):
-    measured = [test for test in real_tests if results.of_test(test).claim]
+    measured = [test for test in real_tests if result_texts.of_test(test).claim]
     assert len(measured) >= 4
     for test in measured:
         (scenario,) = scenarios.table([test], {}, {}, {}).scenarios
-        assert scenario.margin.figure == results.of_test(test).claim.figure
+        assert scenario.margin.figure == result_texts.of_test(test).claim.figure
 
 
 def test_a_figure_says_when_it_is_that_of_a_test_guest(real_tests):
-    shown = [result for result in map(results.of_test, real_tests) if result.claim]
+    shown = [result for result in map(result_texts.of_test, real_tests) if result.claim]
     labelled = {result.claim.subject: "test guest" in result.measured for result in shown}
     assert set(labelled.values()) == {True, False}
     assert all(is_labelled == sid.startswith("vm:91") for sid, is_labelled in labelled.items())

@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from pytest_pveha.results.report import results
+from pytest_pveha.results.report import result_texts
 from pytest_pveha.results.report.badges import badge, of_run
 from pytest_pveha.results.report.html import style
 from tests.support import report_samples as samples
@@ -225,7 +225,7 @@ def test_the_commands_are_those_an_auditor_can_paste() -> None:
 
 def test_every_result_has_a_sign_of_its_own() -> None:
     """Nobody depends on its colour."""
-    assert len({badge(word).sign for word in results.WORST_FIRST}) == 5
+    assert len({badge(word).sign for word in result_texts.WORST_FIRST}) == 5
 
 
 def test_a_verdict_of_a_later_version_is_never_green() -> None:

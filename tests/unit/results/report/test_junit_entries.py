@@ -5,7 +5,7 @@ from xml.etree import ElementTree
 import pytest
 
 from pytest_pveha.results.report import junit
-from pytest_pveha.results.report.values import read_verdict
+from pytest_pveha.results.report.verdict_values import read_verdict
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, Kind, State
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.updates import UNPROVEN

@@ -10,17 +10,17 @@ import pytest
 from pytest_pveha.judge import endings
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.verdict import NOT_RUN, UNFINISHED
-from pytest_pveha.results.report import junit, last_screen, markdown, results
+from pytest_pveha.results.report import junit, last_screen, markdown, result_texts
 from pytest_pveha.results.report.badges import of_test
 from pytest_pveha.results.report.causes import VerdictReason
-from pytest_pveha.results.report.compared import since
+from pytest_pveha.results.report.comparison_text import since
 from pytest_pveha.results.report.findings import findings
-from pytest_pveha.results.report.gaps import gaps
 from pytest_pveha.results.report.key_figures import KeyFigure, figures, key_figures
+from pytest_pveha.results.report.not_attempted import gaps
 from pytest_pveha.results.report.stored_run import StoredComparison, StoredRun
 from pytest_pveha.results.report.summary import Summary, classics_passed, summarise
 from pytest_pveha.results.report.terminal import summary_lines
-from pytest_pveha.results.report.values import ClassicTest, read_test, read_verdict
+from pytest_pveha.results.report.verdict_values import ClassicTest, read_test, read_verdict
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, Kind, NextStep, State
 from pytest_pveha.terms.finding import Code
@@ -165,8 +165,8 @@ def test_page_one_has_no_codes_roles_or_ids(*, rejected: bool) -> None:
 def test_there_are_five_words_for_a_result() -> None:
     stored = ("accepted", "rejected", "dirty", "inconclusive", "invalid", "not proven", "not applicable", "waived")
     stored += ("shown in part", "not shown", "not tested", "stale", "warning")
-    assert {*map(results.word, stored)} == {"proven", "not proven yet", "can't tell", "failed", "not applicable"}
-    assert [one for one in stored if results.word(one) == results.PROVEN] == ["accepted"]
+    assert {*map(result_texts.word, stored)} == {"proven", "not proven yet", "can't tell", "failed", "not applicable"}
+    assert [one for one in stored if result_texts.word(one) == result_texts.PROVEN] == ["accepted"]
 
 
 def test_a_missed_objective_is_proven_nowhere_even_if_it_is_only_a_warning() -> None:
@@ -175,10 +175,10 @@ def test_a_missed_objective_is_proven_nowhere_even_if_it_is_only_a_warning() -> 
     test["claims"][0] |= {"value": 300.0, "low": 299.0, "high": 301.0, "verdict": "warning"}
     short = summary(verdict)
     said = {
-        results.word_of_test(read_test(test)),
+        result_texts.word_of_test(read_test(test)),
         dict(junit.properties(read_test(test), simulated=True))[junit.RESULT],
     }
-    assert (said, short.scope[0].value) == ({results.OPEN}, "1 not passed yet")
+    assert (said, short.scope[0].value) == ({result_texts.OPEN}, "1 not passed yet")
     assert of_test(read_test(test)).text == "not passed yet"
 
 
@@ -498,7 +498,7 @@ def test_a_stopped_run_names_one_next_step() -> None:
 
 
 def test_the_last_screen_says_what_only_an_earlier_run_has_proven() -> None:
-    row = results.ResultRow("Failover and failback", results.PROVEN, note=results.BY_EARLIER_RUN)
+    row = result_texts.ResultRow("Failover and failback", result_texts.PROVEN, note=result_texts.BY_EARLIER_RUN)
     rows, *_ = last_screen.measured(replace(summary(quick_run()), results=(row,)))
     assert [line.text for line in rows.lines] == ["passed  Failover and failback: by an earlier run"]
 

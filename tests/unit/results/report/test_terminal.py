@@ -14,8 +14,8 @@ from pytest_pveha.results.report import junit
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.terminal import by_hand, ending, summary_lines
-from pytest_pveha.results.report.values import read_test, read_verdict, worst_claims
 from pytest_pveha.results.report.verbose import detail_lines
+from pytest_pveha.results.report.verdict_values import read_test, read_verdict, worst_claims
 from pytest_pveha.results.report.warnings import WarningGroup, main_warnings
 from pytest_pveha.terms import durations, left_out, words
 from tests.support import report_samples as samples

@@ -8,18 +8,18 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.hooks.html_page import seconds_of
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.logbook.journal import Line, read
-from pytest_pveha.results.report import junit, markdown, results
+from pytest_pveha.results.report import junit, markdown, result_texts
 from pytest_pveha.results.report.badges import of_test
 from pytest_pveha.results.report.findings import findings
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.terminal import summary_lines
-from pytest_pveha.results.report.values import read_test, read_verdict
 from pytest_pveha.results.report.verbose import detail_lines
+from pytest_pveha.results.report.verdict_values import read_test, read_verdict
 from pytest_pveha.terms.completeness import State
 from tests.corpus.journals import journal
 from tests.support.report_samples import report_html, with_record
@@ -63,7 +63,7 @@ def test_a_run_alone_says_nothing_about_the_classic_tests() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("state", "word"), [(State.PROVEN, results.PROVEN), (State.MISSING, results.OPEN)])
+@pytest.mark.parametrize(("state", "word"), [(State.PROVEN, result_texts.PROVEN), (State.MISSING, result_texts.OPEN)])
 def test_the_record_decides_whether_a_restore_without_a_look_at_the_content_counts(state: State, word: str) -> None:
     (row,) = summarise(StoredRun.read(stored("real/057dd527"), with_record({"restore": state}))).results
     assert (row.name, row.word) == ("Restore from backup", word)
@@ -79,7 +79,7 @@ def test_guests_that_did_not_move_have_one_result_in_every_place() -> None:
         in_junit[junit.RESULT],
         summary.results[0].word,
     }
-    assert (test["verdict"], in_junit[junit.PROPERTY], said) == ("accepted", "accepted", {results.OPEN})
+    assert (test["verdict"], in_junit[junit.PROPERTY], said) == ("accepted", "accepted", {result_texts.OPEN})
     assert line.startswith("  NOT PASSED YET")
     assert of_test(read_test(test)).text == "not passed yet"
     assert summary.sentence == "Nothing failed, and one of the four applicable classic tests passed on pve2."

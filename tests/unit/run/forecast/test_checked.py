@@ -10,7 +10,7 @@ from pytest_pveha.judge.verdict import judge
 from pytest_pveha.results.history import History, HistoryEntry
 from pytest_pveha.results.history.entry import entry
 from pytest_pveha.results.report import forecasts
-from pytest_pveha.results.report.values import read_test
+from pytest_pveha.results.report.verdict_values import read_test
 from pytest_pveha.run.forecast.track_record import TrackRecord, measured, track_record
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, seen
 from tests.support.verdict_schema import validate_verdict

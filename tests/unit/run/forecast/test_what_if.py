@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import AuthRefused, SiteError
+from pytest_pveha.base.errors import AuthRefused, SiteError
 from pytest_pveha.handles.ceph.api import CephDaemons, PoolSize
 from pytest_pveha.handles.ceph.status import CephStatus
 from pytest_pveha.handles.layout import Layout
-from pytest_pveha.handles.network.ring_cards import RingWiring
+from pytest_pveha.handles.network.underlying_nics import RingWiring
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.kinds import RecoveryTimes
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState

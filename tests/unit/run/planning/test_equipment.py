@@ -8,7 +8,7 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.faults.catalogue import FAULTS, by_kind
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.handles.bmc import NOT_INSTALLED, BmcAccess, NodeCommands

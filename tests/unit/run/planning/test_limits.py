@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.handles.cluster.tasks import BackupJob
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.inventory.window import Window

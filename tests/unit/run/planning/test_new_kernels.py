@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 from typing import Any
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.hooks.acceptance_record import foresee_record
 from pytest_pveha.run.planning.new_kernels import KernelChange, kernel_change

@@ -10,7 +10,7 @@ import pytest
 from pytest_pveha.inventory import load
 from pytest_pveha.inventory.consent import window_refusal
 from pytest_pveha.run.planning.next_steps import NextSteps
-from pytest_pveha.run.selection.rest import TYPED
+from pytest_pveha.run.selection.remaining_tests import TYPED
 from tests.support.whole_run import ROOT
 
 AGAIN = "Correct what stands in the way, and plan again: "

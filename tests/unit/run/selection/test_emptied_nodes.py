@@ -4,12 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.run.selection.hazards import EarlierResult
+from pytest_pveha.run.selection.cancellations import EarlierResult
 from pytest_pveha.run.selection.suite_test import Pin
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.target_needs import disks_of_one_node
 from tests.unit.run.selection.stand_ins import stand_in
-from tests.unit.run.selection.test_hazards import found
+from tests.unit.run.selection.test_cancellations import found
 from tests.unit.run.selection.test_order import breaking
 from tests.unit.run.selection.test_watchdogs import knowing
 

@@ -10,8 +10,8 @@ from pytest_pveha.judge.proofs import Cell, Proof
 from pytest_pveha.results.history import History, HistoryEntry, PastRun
 from pytest_pveha.run.planning.estimate import seconds_of
 from pytest_pveha.run.planning.pace import Pace
+from pytest_pveha.run.selection.cancellations import EarlierResult, restore_unproven, to_repeat
 from pytest_pveha.run.selection.covering import repeated, surplus
-from pytest_pveha.run.selection.hazards import EarlierResult, restore_unproven, to_repeat
 from pytest_pveha.run.selection.order import in_order, nights
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.destructive_marker import Declared

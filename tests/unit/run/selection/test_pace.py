@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.cluster import migration
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.network import nic_load
-from pytest_pveha.handles.network.ring_cards import RingWiring
+from pytest_pveha.handles.network.underlying_nics import RingWiring
 from pytest_pveha.handles.storage.replication import Job
 from pytest_pveha.observe.site_facts import boots
 from pytest_pveha.run.planning.estimate import seconds_of

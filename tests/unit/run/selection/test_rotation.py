@@ -16,10 +16,10 @@ from pytest_pveha.results.history.entry import HistoryEntry, PastRun
 from pytest_pveha.results.history.samples import RESTORE, Sample
 from pytest_pveha.run.opening import newest_restores
 from pytest_pveha.run.selection import acceptance
-from pytest_pveha.run.selection.given import Given, Request
 from pytest_pveha.run.selection.parameters import to_restore
 from pytest_pveha.run.selection.preset import NONE, QUICK
 from pytest_pveha.run.selection.rotation import in_turn, of_each_tier, riskiest_first, with_typed
+from pytest_pveha.run.selection.selection_inputs import Given, Request
 from tests.unit.acceptance.conftest import Lab
 from tests.unit.acceptance.test_completeness import CONSENT
 

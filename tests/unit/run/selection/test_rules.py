@@ -8,9 +8,9 @@ from typing import Any
 from pytest_pveha.logbook.upgrade.scenarios import scenario_by_path
 from pytest_pveha.results.history import History
 from pytest_pveha.run.selection import acceptance, preset
-from pytest_pveha.run.selection.given import Given, Request
 from pytest_pveha.run.selection.result import Selection
 from pytest_pveha.run.selection.rules import select
+from pytest_pveha.run.selection.selection_inputs import Given, Request
 from pytest_pveha.run.selection.suite_files import SUITES
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.terms import left_out

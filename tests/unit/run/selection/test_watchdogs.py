@@ -12,9 +12,9 @@ from pytest_pveha.run.plan import PlacedGuest, PlanScene
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.notices import also_approved
 from pytest_pveha.run.planning.watchdogs import counted_on, untried
+from pytest_pveha.run.selection.cancellations import UNSAFE_AFTER, EarlierResult
+from pytest_pveha.run.selection.consented_tests import grants_more_tests
 from pytest_pveha.run.selection.covering import WATCHDOG
-from pytest_pveha.run.selection.granted import grants_more_tests
-from pytest_pveha.run.selection.hazards import UNSAFE_AFTER, EarlierResult
 from pytest_pveha.run.selection.rules import watchdog_tests_for
 from pytest_pveha.run.selection.suite_test import Pin
 from pytest_pveha.scenario.destructive_marker import Declared
@@ -25,7 +25,7 @@ from pytest_pveha.terms.run_plan import HitGuest, RunPlan
 from tests.support.moves_kit import Moving
 from tests.support.plan_kit import entry, run_plan
 from tests.unit.run.selection.stand_ins import stand_in
-from tests.unit.run.selection.test_hazards import found
+from tests.unit.run.selection.test_cancellations import found
 from tests.unit.run.selection.test_order import breaking, watchdog_test
 
 CUT = breaking("cut", "partition", victim="other-1")

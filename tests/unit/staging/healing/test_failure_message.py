@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.base.errors import SiteError
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.staging.healing.failure_message import failure_message

@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha import linux
-from pytest_pveha.errors import HealFailed, SiteBusy
+from pytest_pveha.base import linux
+from pytest_pveha.base.errors import HealFailed, SiteBusy
 from pytest_pveha.faults.safety.runs_on_nodes import RunOnNodes
 from pytest_pveha.handles.cluster.cluster_lease import LeaseHolder
 from pytest_pveha.staging.healing import heal_all

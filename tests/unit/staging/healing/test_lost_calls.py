@@ -5,13 +5,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.errors import HarmSeen, Interrupted, StopAsked
+from pytest_pveha.base.errors import HarmSeen, Interrupted, StopAsked
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety import ring_guard
 from pytest_pveha.handles.cluster.cluster import RecentTask
 from pytest_pveha.handles.cluster.ring_stats import Stats, Timeouts
 from pytest_pveha.handles.guests import power_offs
-from pytest_pveha.observe.state import attribution, settings, traces
+from pytest_pveha.observe.state import activity_traces, attribution, settings
 from pytest_pveha.run import guard
 from pytest_pveha.staging.provision.creation import create
 from pytest_pveha.staging.provision.removal import remove
@@ -48,8 +48,8 @@ def test_a_guest_that_was_stopped_on_purpose_does_not_end_a_fault(monkeypatch, b
 def test_a_guest_that_powered_itself_off_stays_off(monkeypatch, errors, stays):
     there = replace(FOUND, guests={**FOUND.guests, "vm:107": "stopped@n1"})
     watching = observer(guests=())
-    monkeypatch.setattr(traces, "power_offs", lambda *_: [("107", 110)])
-    fail_once(monkeypatch, traces, "power_offs", times=errors)
+    monkeypatch.setattr(activity_traces, "power_offs", lambda *_: [("107", 110)])
+    fail_once(monkeypatch, activity_traces, "power_offs", times=errors)
     assert attribution.as_people_left_it(watching, FOUND, there).site == (there if stays else FOUND)
     assert ("no answer" in str(watching.lines)) != stays
 

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_pveha.faults.repairs import Repairs
+from pytest_pveha.faults.repair_notes import Repairs
 from pytest_pveha.handles.cluster.cluster import NOBODY, Lrm, RunningTask
-from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.observe.site_facts import migration_versions
 from pytest_pveha.observe.state.attribution import HealTarget
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.staging.healing.site_as_found import _LastRequest, _request_repairs
@@ -32,7 +32,7 @@ FOUND = Snapshot(
 
 @pytest.fixture(autouse=True)
 def same_software(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(routes, "software", lambda site, node: {"pve-manager": "9.1.9"})
+    monkeypatch.setattr(migration_versions, "software", lambda site, node: {"pve-manager": "9.1.9"})
 
 
 class Healer:

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha import linux
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.base import linux
+from pytest_pveha.base.errors import PreflightRefused
 from pytest_pveha.logbook.open_runs import state_home
 from pytest_pveha.staging.healing.supervisor import Supervisor
 

@@ -1,6 +1,6 @@
 """Healing clears away what a killed run wrote in canaries, and nowhere else."""
 
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.handles.guests.agent import Inside, ProgramResult
 from pytest_pveha.staging.healing.heal_all import _sweep
 from tests.support.fake_site import NOW, fake, fake_site, guest, rows

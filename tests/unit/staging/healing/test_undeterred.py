@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.errors import EvidenceError
+from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.logbook.open_runs import OpenFault
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.healing.heal_run import by_danger

@@ -1,0 +1,69 @@
+"""The owner's answer by all runs of a site, for the record and the page of all sites."""
+
+from dataclasses import replace
+from math import ceil
+
+from pytest_pveha.acceptance.attestation import criteria
+from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.what_counts import Evidence
+from pytest_pveha.logbook.kinds import Timed
+from pytest_pveha.results.report import come_back
+from pytest_pveha.results.report.causes import GuestNames
+from pytest_pveha.results.report.owners_question import Answer, KnownSite, answer
+from pytest_pveha.results.report.verdict_values import read_test
+from pytest_pveha.results.report.without_ha_guests import HandOver
+from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.verdicts import Outcome
+
+
+def owners_answer(status: Status) -> Answer | None:
+    """Return what all runs mean for the site's owner. A standby has no such answer, and neither has a dirty site."""
+    site = status.evidence
+    if site.inventory.model.standby is not None or Outcome.of(status.verdict) is Outcome.DIRTY:
+        return None
+    under_ha = {guest.id for guest in status.of(Kind.GUEST)}
+    # a forecast no longer holds if its guest has joined or left HA since
+    forecasts = [
+        known.forecast for sid, known in site.answers.items() if known.forecast.outlook.ha == (sid in under_ha)
+    ]
+    names = {**come_back.names(forecasts), **site.inventory.model.names}
+    test_guests = set[str]().union(*(run.test_guests for run in site.runs))
+    return answer(
+        KnownSite(
+            needs=criteria(status),
+            forecasts=forecasts,
+            rtos=site.rtos,
+            failovers=_slowest_failovers(site),
+            failed_tests=[read_test(result.test.to_json()) for result in site.fresh if result.outcome.is_failure],
+            names=GuestNames(names, test_guests),
+            on_test_guests=any(result.on_test_guests for result in site.fresh),
+            hand_over=_hand_over(site),
+        )
+    )
+
+
+def signed_times(status: Status) -> dict[str, int]:
+    """Return each proven guest's id with the seconds within which the record says that it is back."""
+    seconds = {}
+    for guest in status.of(Kind.GUEST):
+        if guest.state is State.PROVEN and guest.id in status.evidence.answers:
+            seconds[guest.id] = ceil(status.evidence.answers[guest.id].forecast.latest)
+    return seconds
+
+
+def _hand_over(site: Evidence) -> HandOver:
+    """Return what the runs that still count have found, with today's RTO."""
+    found = HandOver.of(run.verdict.come_back for run in site.fresh_runs)
+    return replace(found, rto=min(site.inventory.model.objectives.failover_rtos.values()))
+
+
+def _slowest_failovers(site: Evidence) -> dict[str, Timed]:
+    """Return by the lost node's role the slowest failover: of the newest forecasts, or of any run that still counts."""
+    newest = next((run.verdict.come_back for run in reversed(site.runs) if run.forecasts), None)
+    slowest = dict(newest.failovers) if newest else {}
+    counted = dict.fromkeys(result.run for result in site.passes)
+    for run in counted:
+        for role, timed in run.entry.times.failovers.items():
+            if role not in slowest or timed.high > slowest[role].high:
+                slowest[role] = timed
+    return slowest

@@ -1,0 +1,407 @@
+"""The owner's question, with which page one begins: If a node fails, how long are my guests down?"""
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from pytest_pveha.judge import slow_phase
+from pytest_pveha.judge.display_names import stayed_down
+from pytest_pveha.judge.recovery import GuestRecovery
+from pytest_pveha.judge.stored_come_back import InTime
+from pytest_pveha.judge.stored_tests import Claim, JudgedTest
+from pytest_pveha.logbook.kinds import Timed
+from pytest_pveha.results.report.causes import GuestNames, causes, classic_first
+from pytest_pveha.results.report.without_ha_guests import HandOver
+from pytest_pveha.terms import words
+from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
+from pytest_pveha.terms.counts import counted
+from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
+from pytest_pveha.terms.durations import length, limit
+from pytest_pveha.terms.lists import listed
+
+_MOST_NAMED: Final = 3
+_MOST_LIMITED: Final = 8
+"""How many proven guests a sentence names whose time holds only in part."""
+_LONGEST_DETAILS: Final = 240
+_NO_PROMISE: Final = "Until that is corrected, we can't promise how soon your guests are back."
+_SLOW_PHASES: Final = {
+    slow_phase.FENCING: "HA took too long to fence the node.",
+    slow_phase.START: "Its new node took too long to start it.",
+    slow_phase.BOOT: "It took too long to boot.",
+    slow_phase.NONE: "No phase was unusually slow, so HA's own timers need more time than you allow.",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class SlowGuest:
+    name: str
+    seconds: int
+    """The upper bound of its forecast."""
+    rto: float | None
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """Whole sentences. The names of the fields are its keys in acceptance.json."""
+
+    lead: str
+    basis: str = ""
+    """What was measured and what is calculated, or why a guest stayed down."""
+    limits: str = ""
+    """The guests and nodes for which the lead doesn't hold, or holds only in part."""
+    within: float | None = None
+    """The seconds that the lead promises; None if it promises nothing."""
+    rto: float | None = None
+    """The RTO of the guest that takes so long."""
+    late_guest: str = ""
+    at_least: float | None = None
+    """These two are set if the lead calculates that a guest would miss its RTO."""
+    slowest_proven: str = ""
+    """The guest that takes as long as ``within``."""
+    slowest_unproven: SlowGuest | None = None
+    """A guest without a proof that may take longer than that."""
+    without_services: Sequence[str] = ()
+    """The ids of the proven guests of which the lead promises only that they run."""
+
+
+@dataclass(frozen=True, slots=True)
+class KnownSite:
+    """What a run or a record knows about a site."""
+
+    needs: Sequence[AcceptanceCriterion]
+    forecasts: Sequence[GuestRecovery]
+    rtos: Mapping[str, float]
+    failovers: Mapping[str, Timed]
+    failed_tests: Sequence[JudgedTest]
+    names: GuestNames
+    on_test_guests: bool
+    hand_over: HandOver = HandOver()  # noqa: RUF009 (it is frozen)
+
+    def of(self, kind: Kind) -> list[AcceptanceCriterion]:
+        return [need for need in self.needs if need.kind is kind]
+
+
+class _Proven(NamedTuple):
+    """A guest whose return within its RTO is proven."""
+
+    sid: str
+    name: str
+    seconds: int
+    """Rounded up, so that "within" stays true."""
+    rto: float
+    boot: Timed
+    only_agent: bool
+    with_services: bool
+    """Whether we saw all its services come up, and could tell which machines they need."""
+
+
+class _Late(NamedTuple):
+    test: JudgedTest
+    claim: Claim
+
+
+def answer(site: KnownSite) -> Answer | None:
+    """Return the answer; None if nothing is known about guests under HA. After any failure, it promises nothing."""
+    if late := _late_guests(site.failed_tests):
+        return _after_late_recovery(late, site.names)
+    has_ha_guests = site.of(Kind.GUEST) and site.of(Kind.NODE)  # a standby needs guests, and loses no node
+    has_failed = site.failed_tests or any(need.state is State.FAILED for need in site.needs)
+    if not site.forecasts and not has_ha_guests and (has_failed or not _has_proven_failover(site)):
+        return None
+    if has_failed:
+        return _failure(site)
+    if not site.of(Kind.GUEST):
+        return _without_ha_guests(site)
+    proven = _proven_guests(site)
+    unproven = _slowest_unproven(site, proven)
+    if not proven:
+        lead = "We can't say yet how soon your guests are back if a node fails."
+        limits = words.joined(_may_take(unproven), *_without_ha(site))
+        return Answer(lead, _measured_so_far(site), limits, slowest_unproven=unproven)
+    slowest = max(proven, key=lambda guest: (guest.seconds, -guest.rto))
+    seen_less = [guest for guest in proven if not guest.with_services]
+    state = "running again" if seen_less else "back"
+    promise = f"If a node fails, {_who(site, proven)} {state} within {length(slowest.seconds)}."
+    return Answer(
+        lead=words.joined(promise, _allowed(slowest, proven), _services(proven, seen_less)),
+        basis=_basis(site),
+        limits=words.joined(*_limits(site, proven, unproven)),
+        within=slowest.seconds,
+        rto=slowest.rto,
+        slowest_proven=slowest.name,
+        slowest_unproven=unproven,
+        without_services=tuple(guest.sid for guest in seen_less),
+    )
+
+
+def _without_ha_guests(site: KnownSite) -> Answer:
+    """Return what later guests can count on, if the cluster is empty or none of its guests is under HA."""
+    stay_down = "If a node fails, its guests stay down, because none is under HA."
+    found = site.hand_over
+    if not _has_proven_failover(site):
+        return Answer(stay_down)
+    limits = words.joined(*_untested_nodes(site), *found.limits())
+    if site.forecasts:
+        times = found.times(site.failovers, "Under HA, a guest would restart")
+        return Answer(stay_down, words.joined(times, found.room), limits)
+    times = found.times(site.failovers, "If a node fails, HA restarts a guest")
+    return Answer(f"The cluster was empty. {times}", found.room, limits)
+
+
+def _has_proven_failover(site: KnownSite) -> bool:
+    return bool(site.failovers) and any(node.state is State.PROVEN for node in site.of(Kind.NODE))
+
+
+def _untested_nodes(site: KnownSite) -> Iterator[str]:
+    if untested := [node.name for node in site.of(Kind.NODE) if node.state is not State.PROVEN]:
+        yield f"The loss of {listed(untested, _MOST_NAMED)} isn't proven by a test."
+
+
+# --- the guests are back in time
+
+
+def _proven_guests(site: KnownSite) -> list[_Proven]:
+    """Return the proven guests whose forecast has a timed boot, and is within their present RTO."""
+    forecasts = {forecast.sid: forecast for forecast in site.forecasts}
+    proven = []
+    for guest in site.of(Kind.GUEST):
+        forecast = forecasts.get(guest.id)
+        rto = site.rtos.get(guest.id)
+        if guest.state is not State.PROVEN or forecast is None or rto is None:
+            continue
+        if forecast.boot is None or not forecast.outlook.restarts or forecast.latest > rto:
+            continue
+        only_agent = forecast.in_time is InTime.ONLY_AGENT
+        seconds = math.ceil(forecast.latest)
+        proven.append(_Proven(guest.id, guest.name, seconds, rto, forecast.boot, only_agent, forecast.shows_services))
+    return proven
+
+
+def _slowest_unproven(site: KnownSite, proven: Sequence[_Proven]) -> SlowGuest | None:
+    """Return the HA guest with the latest forecast, if that is later than those of all proven guests."""
+    promised = max((guest.seconds for guest in proven), default=0)
+    names = {guest.id: guest.name for guest in site.of(Kind.GUEST)}
+    slower = []
+    for guest in site.forecasts:
+        if guest.sid in names and guest.boot and guest.outlook.restarts and guest.latest > promised:
+            slower.append(SlowGuest(names[guest.sid], math.ceil(guest.latest), site.rtos.get(guest.sid)))
+    return max(slower, key=lambda guest: guest.seconds, default=None)
+
+
+def _may_take(guest: SlowGuest | None) -> str:
+    """Return a sentence if the guest may miss its RTO. A shorter time without a proof would read like a promise."""
+    if guest is None or guest.rto is None or guest.seconds <= guest.rto:
+        return ""
+    return f"{guest.name} may take {length(guest.seconds)}."
+
+
+def _who(site: KnownSite, proven: Sequence[_Proven]) -> str:
+    """Return the subject and verb of the lead, such as "2 of your 3 HA guests are"."""
+    under_ha = len(site.of(Kind.GUEST))
+    if len(proven) == 1:
+        return f"{proven[0].name} is"
+    if len(proven) < under_ha:
+        return f"{len(proven)} of your {under_ha} HA guests are"
+    if any(not forecast.outlook.ha for forecast in site.forecasts):
+        return f"your {under_ha} HA guests are"
+    return "your guests are"
+
+
+def _allowed(slowest: _Proven, proven: Sequence[_Proven]) -> str:
+    if all(guest.rto == slowest.rto for guest in proven):
+        return f"You allow {limit(slowest.rto)}."
+    return f"You allow {limit(slowest.rto)} for the slowest. The others meet their own limits."
+
+
+def _services(proven: Sequence[_Proven], seen_less: Sequence[_Proven]) -> str:
+    """Return whose services the lead promises; empty if it promises all."""
+    if not seen_less:
+        return ""
+    if len(seen_less) == len(proven):
+        return f"We can't promise {'its' if len(proven) == 1 else 'their'} services."
+    return f"We promise their services too, except in {listed([guest.name for guest in seen_less], _MOST_NAMED)}."
+
+
+def _basis(site: KnownSite) -> str:
+    """Return the sentences that say what was measured, and what is calculated from it."""
+    waits = "HA's longest waits"
+    if any(forecast.outlook.late_mounts for forecast in site.forecasts):
+        waits += f", and {length(LONGEST_MOUNT)} to mount each disk of a crashed container"
+    return (
+        f"We measured {_failover(site)} and {_boots(site)}. "
+        f"The total is calculated from these, with {waits}. "
+        "It doesn't include a file system's or database's own recovery after a crash."
+    )
+
+
+def _boots(site: KnownSite) -> str:
+    """Return whose boots were timed, and the longest of them with its guest, proven or not."""
+    names = {guest.id: guest.name for guest in site.of(Kind.GUEST)}
+    boots = {guest.sid: guest.boot for guest in site.forecasts if guest.boot and guest.sid in names}
+    has_copies = any(boot.by != Timed.RESTART for boot in boots.values())
+    if len(boots) < len(names):
+        whose = f"the boot of {len(boots)} of {len(names)} guests{' or of their restored copies' if has_copies else ''}"
+    else:
+        whose = "the boot of each guest or of its restored copy" if has_copies else "each guest's boot"
+    slowest = max(boots, key=lambda sid: boots[sid].high)
+    unfinished = [sid for sid in boots if boots[sid].unfinished]
+    if not unfinished:
+        return f"{whose} (up to {length(math.ceil(boots[slowest].high))}, for {names[slowest]})"
+    # the time of such a boot is no upper bound, so there is no longest one
+    slowest = max(unfinished, key=lambda sid: boots[sid].high)
+    return f"{whose} ({names[slowest]} was still booting after {length(boots[slowest].high)})"
+
+
+def _failover(site: KnownSite) -> str:
+    failover = "the time until HA restarted " + ("a test guest" if site.on_test_guests else "a guest")
+    if not site.failovers:
+        return failover
+    return f"{failover} (up to {length(math.ceil(max(timed.high for timed in site.failovers.values())))})"
+
+
+def _measured_so_far(site: KnownSite) -> str:
+    if not site.failovers:
+        return ""
+    return f"We measured {_failover(site)}. Each guest's own boot comes on top, and no guest's return is proven yet."
+
+
+def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None) -> Iterator[str]:
+    """Yield a sentence for each limit of the answer: unproven guests and nodes, and what we didn't see."""
+    covered = {guest.sid for guest in proven}
+    if others := [guest.name for guest in site.of(Kind.GUEST) if guest.id not in covered]:
+        yield f"That isn't proven for {listed(others, _MOST_NAMED)}."
+    yield _may_take(slower)
+    yield from _without_ha(site)
+    yield from _conditions(site, proven)
+    yield from _untested_nodes(site)
+    if by_agent := [guest.name for guest in proven if guest.only_agent]:
+        yield f"For {listed(by_agent, _MOST_LIMITED)}, we timed only a first sign of life, such as a ping."
+    with_fewer = {guest.sid for guest in site.forecasts if guest.booted_with_fewer}
+    if names := [guest.name for guest in proven if guest.sid in with_fewer and not guest.boot.had_its_neighbours]:
+        yield f"{listed(names, _MOST_NAMED)} booted with fewer guests than HA may start at once, and may be slower."
+    yield from _doubts_about_services(proven)
+
+
+def _doubts_about_services(proven: Sequence[_Proven]) -> Iterator[str]:
+    """Yield the reasons for which the lead leaves out the services of some guests."""
+    if never_alone := [guest.name for guest in proven if guest.boot.had_its_neighbours]:
+        yield unseen_needs(never_alone, _MOST_LIMITED)
+    if seen_less := [guest.name for guest in proven if not guest.boot.shows_services]:
+        yield unseen_services(seen_less, len(proven), _MOST_LIMITED)
+    if asking := [guest.name for guest in proven if guest.boot.also_asked]:
+        yield f"The services of {listed(asking, _MOST_LIMITED)} ask for other guests, and may not work without them."
+    if needing := [guest.name for guest in proven if guest.boot.leaves_no_doubt and not guest.with_services]:
+        yield f"The services of {listed(needing, _MOST_LIMITED)} need a guest whose services we can't promise."
+
+
+def _conditions(site: KnownSite, proven: Sequence[_Proven]) -> Iterator[str]:
+    """Yield a sentence for the guests whose time needs a machine outside the cluster, and one for HA's rules."""
+    names = {guest.sid: guest.name for guest in proven}
+    forecasts = [guest for guest in site.forecasts if guest.sid in names]
+    if needing := [guest for guest in forecasts if guest.outlook.outside_needs]:
+        machines = sorted(set[str]().union(*(guest.outlook.outside_needs for guest in needing)))
+        who = listed([names[guest.sid] for guest in needing], _MOST_LIMITED)
+        yield f"For {who}, the time holds only while {listed(machines, _MOST_LIMITED)} can be reached."
+    if apart := [names[guest.sid] for guest in forecasts if guest.needs.guests and guest.needs.gives_up]:
+        yield f"For {listed(apart, _MOST_LIMITED)}, the time holds only while HA keeps needed guests on other nodes."
+
+
+def unseen_needs(names: Sequence[str], most: int) -> str:
+    """Return the caveat for guests that we only saw restart."""
+    seen = f"We saw {listed(names, most)} boot only beside running guests"
+    return f"{seen}, so the time may not hold if those fail too."
+
+
+def unseen_services(names: Sequence[str], proven: int, most: int) -> str:
+    """Return the caveat for guests whose services we couldn't compare. It names them unless that is all."""
+    where = "" if len(names) == proven else f" in {listed(names, most, conjunction='or')}"
+    return f"A service{where} may start later or not at all, unless a probe asks its port."
+
+
+def _without_ha(site: KnownSite) -> Iterator[str]:
+    names = [site.names.guests.get(guest.sid, guest.outlook.name) for guest in site.forecasts if not guest.outlook.ha]
+    if len(names) == 1:
+        yield f"{names[0]} isn't under HA, and stays down with its node."
+    elif names:
+        yield f"{len(names)} guests aren't under HA, and stay down with their node: {listed(names, _MOST_NAMED)}."
+
+
+# --- something has failed
+
+
+def _late_guests(tests: Sequence[JudgedTest]) -> list[_Late]:
+    """Return the recoveries that missed their RTO: production before test guests, and the longest first."""
+    late = []
+    for test in tests:
+        late += [_Late(test, claim) for claim in test.claims_of("recovery_time") if claim.verdict == "rejected"]
+    late.sort(key=lambda recovery: classic_first(recovery.test.id))  # several tests may judge one recovery
+    return sorted(late, key=lambda recovery: (recovery.claim.test_guest, -recovery.claim.at_worst))
+
+
+def _after_late_recovery(late: Sequence[_Late], names: GuestNames) -> Answer:
+    test, claim = late[0]
+    lead = names.sentence(stayed_down(claim.subject, claim, test.id))
+    others = {recovery.claim.subject for recovery in late} - {claim.subject}
+    also = f"{counted(len(others), 'other guest')} missed the limit too." if others else ""
+    return Answer(lead, _why_late(test, names), words.joined(also, _NO_PROMISE))
+
+
+def _why_late(test: JudgedTest, names: GuestNames) -> str:
+    """Return why the guest was late in that test: its slow phase, or else the test's cause."""
+    cause = test.cause
+    if cause is None:
+        return ""
+    if phase := cause.fields.get(slow_phase.FIELD):
+        return _SLOW_PHASES.get(phase, "")
+    if cause.code == "recovery_time":
+        return "The test didn't see why."
+    return words.joined(
+        names.sentence(cause.headline), names.sentence(words.first_sentences(cause.details, _LONGEST_DETAILS))
+    )
+
+
+def _too_slow(site: KnownSite, failed: Sequence[AcceptanceCriterion]) -> Answer | None:
+    """Return the answer about the slowest of these guests; None unless each is calculated to miss its RTO."""
+    forecasts = {forecast.sid: forecast for forecast in site.forecasts}
+    earliest_return = {}
+    for guest in failed:
+        forecast = forecasts.get(guest.id)
+        rto = site.rtos.get(guest.id)
+        if forecast is None or forecast.boot is None or not forecast.outlook.restarts:
+            return None
+        if rto is None or forecast.earliest <= rto:
+            return None
+        earliest_return[guest.id] = math.floor(forecast.earliest)
+    slowest = max(failed, key=lambda guest: earliest_return[guest.id])
+    at_least = earliest_return[slowest.id]
+    rto = site.rtos[slowest.id]
+    others = [guest.name for guest in failed if guest is not slowest]
+    return Answer(
+        lead=f"If a node fails, {slowest.name} would be down for at least {length(at_least)}. You allow {limit(rto)}.",
+        basis="That is calculated from the time that HA needs to restart it, and from its measured boot.",
+        limits=f"{listed(others, _MOST_NAMED)} would be late too." if others else "",
+        rto=rto,
+        late_guest=slowest.name,
+        at_least=at_least,
+    )
+
+
+def _failure(site: KnownSite) -> Answer:
+    """Return the answer after a failure other than a measured late recovery: of a guest, a test or a requirement."""
+    if guests := [guest for guest in site.of(Kind.GUEST) if guest.state is State.FAILED]:
+        if too_slow := _too_slow(site, guests):
+            return too_slow
+        first = guests[0]
+        names = listed([guest.name for guest in guests], _MOST_NAMED)
+        lead = f"If a node fails, {names} would not come back as promised."
+        why = first.why if len(guests) == 1 else f"{first.name}: {first.why}"
+        return Answer(lead, words.first_sentences(why, 2 * _LONGEST_DETAILS) if first.why else "")
+    if reasons := causes(site.failed_tests, site.names):
+        return Answer(reasons[0].sentence, limits=_NO_PROMISE)
+    failed = next(need for need in site.needs if need.state is State.FAILED)
+    why = words.first_sentences(failed.why, 2 * _LONGEST_DETAILS)
+    if failed.kind is Kind.OTHER and failed.id.startswith("test"):  # steps and checks have other ids
+        lead = f"The test {failed.label} failed in an earlier run, and that still counts against the acceptance."
+        return Answer(lead, why, "If that test was wrong, correct and repeat it, or waive it in the inventory.")
+    return Answer(f"{failed.label} has failed.", why, _NO_PROMISE)
