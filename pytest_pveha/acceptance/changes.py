@@ -58,7 +58,7 @@ class NodeVersions:
     own_parts: Mapping[str, str]
     """What no other node can stand for, such as its firmware."""
     links: Collection[str]
-    """The names of its NICs. Runs up to 0.7.0 also have VNets and bridges among them."""
+    """The names of its NICs, or else those of ``ALL_LINKS``."""
 
     def has_software_of(self, other: NodeVersions) -> bool:
         """Return whether this node is known to have each of the other's versions. It may have more packages.

@@ -165,7 +165,7 @@ def _without(objectives: Mapping[str, Any], guests: Collection[str]) -> Mapping[
 
 
 def _changes(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[ObjectiveChange]:
-    """Yield the objectives that differ. Version 0.1.0 recorded only the tiers and ``settle``."""
+    """Yield the objectives that differ. Those that only one of the runs has recorded aren't compared."""
     if before == after:
         return
     for tier in sorted(mapping(before.get("tiers")).keys() & mapping(after.get("tiers")).keys()):

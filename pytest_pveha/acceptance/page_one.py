@@ -69,7 +69,7 @@ def _facts(record: Record) -> dict[str, str]:
 def grantor(row: ConsentRow) -> str:
     """Return who allowed a run's faults. Only a simulated site may be broken without a consent."""
     if not row.recorded:
-        return "not recorded (earlier version)"
+        return "not recorded"
     return row.granted_by or "nobody (no consent)"
 
 

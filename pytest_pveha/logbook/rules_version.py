@@ -9,11 +9,7 @@ from pytest_pveha.base.errors import EvidenceError
 RULES: Final = 13
 """The version of the rules by which this version of pytest-pveha turns a journal into verdict.json.
 
-Raise it by one when a change gives another verdict.json, if only in one digit, for a journal that a released version
-wrote: a measure, a bound, a verdict's condition, a reason's wording, a new key. Once
-between two releases is enough. Without that, ``pveha verify`` calls every sealed run of that release forged;
-``tests/released`` checks it with a sealed run of each release. The same holds for a change that gives another
-acceptance.json for the sealed inputs of a released record.
+contributing/journal.md says when to raise it.
 """
 
 UNNUMBERED: Final = 1

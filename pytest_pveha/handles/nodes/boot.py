@@ -1,6 +1,6 @@
 """Differences between a node's present state and the state after its next boot.
 
-Names of network cards are in ``card_names``. Sources: pve-manager, pvenetcommit.service; fstab(5); systemd.mount(5): a
+Names of network cards are in ``nic_names``. Sources: pve-manager, pvenetcommit.service; fstab(5); systemd.mount(5): a
 boot without its required mounts ends in emergency mode, where the node doesn't answer; systemd 252 and 257,
 core/transaction.c: a boot drops one unit of each ordering cycle; OpenZFS 2.4, zfs-import-cache.service and
 zfs-import-scan.service, and pve-storage 9, ZFSPoolPlugin.pm and API2/Disks/ZFS.pm: what imports a pool;
