@@ -449,7 +449,7 @@ def test_a_lost_call_does_not_heal_a_node_without_a_watchdog(monkeypatch: pytest
         raise Unreachable("no answer")
 
     monkeypatch.setattr("pytest_pveha.faults.network.remove_rules", lambda *_: None)
-    monkeypatch.setattr("pytest_pveha.faults.network.rules.exist", lambda *_: False)
+    monkeypatch.setattr("pytest_pveha.faults.network.packet_filter.exist", lambda *_: False)
     site = Field()
     site.victim.active_units = frozenset({"pve-ha-lrm"})
     seen = observer(site)

@@ -6,7 +6,6 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from pytest_pveha.acceptance.audit.recompute import recompute
-from pytest_pveha.acceptance.proving.standby_guests import DRILL
 from pytest_pveha.acceptance.repetition import due_run
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.inventory import load
@@ -25,6 +24,7 @@ from tests.support.standby_site import BLOCKS, PLAYED
 pytestmark = pytest.mark.slow
 
 SITE = "site.yml"
+DRILL = "suites/backup/test_standby.py::test_tier_taken_over[all]"
 UNDESCRIBED = """\
 site: {name: munich}
 cluster: {name: munich}
