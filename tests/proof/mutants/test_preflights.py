@@ -562,6 +562,8 @@ ELSEWHERE = {
     "::test_another_guests_backup_with_the_same_number_is_not_restored",
     "backup_restore.py: would leave the original's volume": "tests/simulated/faults/test_restored_copies.py"
     "::test_a_backup_whose_copy_would_keep_a_volume_is_refused",
+    "backup_restore.py: takes no new disks": "tests/simulated/faults/test_restored_copies.py"
+    "::test_a_guest_whose_storage_takes_no_new_disks_gets_no_copy_there",
     "backup_restore.py: can't restore live": "tests/simulated/faults/test_restored_copies.py"
     "::test_a_vzdump_file_is_not_restored_live",
     "copies.py: which says nothing about the backup": "tests/unit/observe/test_copies.py"

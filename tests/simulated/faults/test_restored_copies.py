@@ -13,6 +13,7 @@ from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.guests.guest_devices import boot_settings
 from pytest_pveha.handles.node import ClockOffset, Node, Processes
 from pytest_pveha.handles.shell import quote
+from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.handles.wire.pve_api import PveApi, Reply
 from pytest_pveha.inventory.storage import Backup, Restore
 from pytest_pveha.observe.copies import Original, RestoredCopy, keep_apart
@@ -374,6 +375,12 @@ def test_a_copy_goes_to_its_guests_storage_unless_the_inventory_names_one(onto: 
     assert {volume.partition(":")[0] for volume in lab.volumes.keys() - before} == {storage}
     fault.heal(lab.observer)
     assert set(lab.volumes) == before
+
+
+def test_a_guest_whose_storage_takes_no_new_disks_gets_no_copy_there(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Defined, "allocates", False)
+    with pytest.raises(PreflightRefused, match=r"name one for copies in backup\.restore\.storage"):
+        Lab(onto=None).plan()
 
 
 def test_a_new_key_does_not_replace_the_lost_one() -> None:
