@@ -9,6 +9,7 @@ from functools import cached_property
 from typing import Final, NamedTuple
 
 from pytest_pveha.acceptance.model import Status, oldest
+from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.scenario_table import SCENARIOS, Each, Need, Scenario
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.stored_record import ScenarioRow, stamp
@@ -61,6 +62,8 @@ class _Decider:
 
     def row(self, scenario: Scenario) -> ScenarioRow:
         answer = self._by_todays_check(scenario) or self._objection(scenario) or self._proof(scenario)
+        if answer.state == PROVEN and (lacking := self._beyond_its_tests(scenario)):
+            answer = _Answer(OPEN, lacking)
         if answer.state != PROVEN:
             return ScenarioRow(scenario.id, scenario.name, answer.state, answer.why, **stamp(answer.run))
         if answer.run is None:
@@ -145,16 +148,12 @@ class _Decider:
 
     def _proof(self, scenario: Scenario) -> _Answer:
         if scenario.classic:
-            answer = self._of_classic(scenario)
-        elif scenario.needs:
-            answer = self._of_needs(scenario.needs)
-        elif scenario.check:
-            answer = self._of_gate(scenario)
-        else:
-            answer = self._of_repetition()
-        if answer.state == PROVEN and (lacking := self._beyond_its_tests(scenario)):
-            return _Answer(OPEN, lacking)
-        return answer
+            return self._of_classic(scenario)
+        if scenario.needs:
+            return self._of_needs(scenario.needs)
+        if scenario.check:
+            return self._of_gate(scenario)
+        return self._of_repetition()
 
     def _beyond_its_tests(self, scenario: Scenario) -> str:
         """Return what the row's words say, and its passed tests don't show."""
@@ -162,12 +161,19 @@ class _Decider:
             unproven = [guest.name for guest in self._status.of(Kind.GUEST) if guest.state is not State.PROVEN]
             if unproven:
                 return f"The test passed, but we haven't proven that {listed(unproven)} would be back in time."
+        if scenario.id == "local-storage" and (stuck := self._without_failover()):
+            return f"The check passed, but {listed(stuck)} wouldn't fail over."
         if scenario.id == "restore" and not self._has_timed_a_real_restore():
             return "The test passed, but it restored only a test guest."
         without_bmc = [name for name, node in controls(self._site.inventory.model).items() if not node.bmc]
         if scenario.id == "fence-command" and without_bmc:
             return f"The test passed, but there is no BMC for {listed(without_bmc)}."
         return ""
+
+    def _without_failover(self) -> list[str]:
+        """Return the HA guests that would stay down. The check of disks looks only at the nodes that HA may choose."""
+        guests = self._status.of(Kind.GUEST)
+        return [guest.name for guest in guests if guest.has_gap(gaps.STAYS_DOWN, gaps.NOT_PROMISED)]
 
     def _has_timed_a_real_restore(self) -> bool:
         (restore,) = (needed for needed in self._status.of(Kind.TEST) if needed.id == "restore")

@@ -15,6 +15,7 @@ from pytest_pveha.results.history.present_site import CheckAnswer, PresentSite
 from pytest_pveha.terms import left_out, scenarios
 from tests.support.report_samples import found
 from tests.unit.acceptance.conftest import NODES, OTHERS, Lab
+from tests.unit.acceptance.test_changing_site import web_now
 from tests.unit.acceptance.test_completeness import answers, passed, turns
 from tests.unit.acceptance.test_what_counts import look
 
@@ -108,6 +109,13 @@ def test_a_first_acceptance_is_no_repetition(lab: Lab) -> None:
 def test_todays_check_answers_for_the_runbook(lab: Lab, check: CheckAnswer, state: str) -> None:
     lab.run()
     assert rows(lab, **look(check))["runbook"].state == state
+
+
+@pytest.mark.parametrize(("restarts", "state"), [(True, "proven"), (False, "not proven yet")])
+def test_local_storage_is_not_proven_while_a_guest_would_stay_down(lab: Lab, restarts: bool, state: str) -> None:
+    turns(lab)
+    guests = web_now(restarts=restarts, why="" if restarts else "no other node is allowed")
+    assert rows(lab, **look(CheckAnswer("disks"), guests=guests))["local-storage"].state == state
 
 
 def test_the_rows_are_stored_and_printed_whole(lab: Lab) -> None:
