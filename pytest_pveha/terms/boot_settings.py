@@ -9,6 +9,8 @@ BOOT_VOLUME: Final = "boot volume"
 BOOT_VOLUME_SIZE: Final = "boot volume's size"
 BOOT_STORAGE: Final = "boot storage"
 """Only a restored copy has this setting, because its ``BOOT_VOLUME`` is the one that the backup names."""
+DISK_STORAGES: Final = "disks' storages"
+"""The storage of each disk that a backup saves, as in ``scsi0=ssd,scsi1=hdd``. Runs before version 0.9 lack it."""
 
 
 def boot_storage(settings: Mapping[str, str] | None) -> str:
@@ -23,15 +25,37 @@ def is_other_storage(storage: str | None, settings: Mapping[str, str] | None) ->
     return bool(storage) and boot_storage(settings) not in ("", storage)
 
 
+def several_storages(settings: Mapping[str, str] | None) -> list[str]:
+    """Return the storages of the guest's disks if it has several, otherwise nothing. A copy has only one."""
+    storages = set(_storages_by_disk(settings or {}).values())
+    return sorted(storages) if len(storages) > 1 else []
+
+
 def changed_settings(then: Mapping[str, str] | None, now: Mapping[str, str] | None) -> list[str]:
     """Return the changed settings that make an earlier boot or trial worthless; none if either side is unknown."""
     if not then or not now:
         return []
-    names = {*then, *now} - {BOOT_STORAGE}
+    names = {*then, *now} - {BOOT_STORAGE, DISK_STORAGES}
     changed = [name for name in names if _matters(name, then.get(name, ""), now.get(name, ""))]
     if is_other_storage(boot_storage(then), now):
         changed.append(BOOT_STORAGE)
+    elif _had_a_disk_elsewhere(then, now):
+        changed.append(DISK_STORAGES)
     return sorted(changed)
+
+
+def _storages_by_disk(settings: Mapping[str, str]) -> dict[str, str]:
+    pairs = (disk.partition("=") for disk in settings.get(DISK_STORAGES, "").split(",") if disk)
+    return {key: storage for key, _, storage in pairs}
+
+
+def _had_a_disk_elsewhere(then: Mapping[str, str], now: Mapping[str, str]) -> bool:
+    """Return whether one of today's disks was on another storage. A new disk matters unless it joins the boot disk."""
+    if DISK_STORAGES not in then:
+        return False
+    is_copy = BOOT_STORAGE in then  # all its disks are on that storage, whatever the backup names
+    earlier = {} if is_copy else _storages_by_disk(then)
+    return any(earlier.get(key, boot_storage(then)) != storage for key, storage in _storages_by_disk(now).items())
 
 
 def _matters(name: str, old: str, new: str) -> bool:

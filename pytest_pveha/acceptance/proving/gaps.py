@@ -414,6 +414,12 @@ COPY_ON_OTHER_STORAGE: Final = GapCode(
     "It boots from {storage}, but the inventory sends its copy to {onto}, which may be faster.",
     "If {storage} takes new disks, remove `backup.restore.storage`, so that each copy goes to its guest's storage.",
 )
+SEVERAL_STORAGES: Final = GapCode(
+    "disks-on-several-storages",
+    _UNPROVABLE,
+    "Its disks are on {storages:and}, but a copy has them all on one storage, which may be faster.",
+    "Move its disks to one storage.",
+)
 TIER_WITHOUT_BACKUP: Final = GapCode(
     "tier-without-backup", _UNPROVABLE, "Guests of tier {tier} need no backup.", "Add that tier to `backup.tiers`."
 )

@@ -17,14 +17,15 @@ from pytest_pveha.acceptance.proving.nodes import Nodes
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.inventory import grants
 from pytest_pveha.terms import words
-from pytest_pveha.terms.boot_settings import BOOT_STORAGE
+from pytest_pveha.terms.boot_settings import BOOT_STORAGE, DISK_STORAGES
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import GUEST_TRIALS, NETWORK_TRIALS, never_crashes
 from pytest_pveha.terms.verdicts import Outcome
 
 _BACK_UP: Final = "Only a backup with its present hardware can time its boot. Apply pending changes, and back it up."
-_OR_RESTART: Final = "Or allow the restart that `pveha plan --preset acceptance --consent` offers if it is safe."
+_OFFERED_RESTART: Final = "the restart that `pveha plan --preset acceptance --consent` offers if it is safe"
+_OR_RESTART: Final = f"Or allow {_OFFERED_RESTART}."
 _TRIALS: Final = {"network": NETWORK_TRIALS, "hardware": GUEST_TRIALS}
 """What a guest needs on another node → the consent's word for the trial that shows it."""
 
@@ -147,6 +148,9 @@ class BootTiming:
         guest = self.guest
         home = self.guest.present.node or "its node"
         if self._needs_a_copy and (obstacle := self._obstacle_of_restore):
+            if obstacle.code is gaps.SEVERAL_STORAGES:  # such a guest is ordinary, and needs no repair
+                why = f"Only a restart can time its boot. {obstacle.why}"
+                return replace(obstacle, why=why, remedy=f"Allow {_OFFERED_RESTART}.")
             why = f"Only a restore can time its boot without stopping it. {obstacle.why}"
             return replace(obstacle, why=why, remedy=words.joined(obstacle.remedy, _OR_RESTART))
         if self.can_try_a_copy:
@@ -179,7 +183,7 @@ class BootTiming:
     def _may_need_a_backup(self) -> bool:
         """Whether its newest backup may have other hardware. The copy of such a backup passes, but times no boot."""
         if self.guest.boot_timed_in is not None:
-            return any(name != BOOT_STORAGE for name in self.guest.changed_since_boot)
+            return any(name not in (BOOT_STORAGE, DISK_STORAGES) for name in self.guest.changed_since_boot)
         if self.guest.answer is None or not self.guest.answer.forecast.outlook.settings:
             return False
         return self._was_restored

@@ -7,7 +7,7 @@ from pytest_pveha.acceptance.proving.gaps import ProofGap
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.terms import left_out, refusals
-from pytest_pveha.terms.boot_settings import boot_storage, is_other_storage
+from pytest_pveha.terms.boot_settings import boot_storage, is_other_storage, several_storages
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.verdicts import Outcome
@@ -55,6 +55,8 @@ def why_not_restored(site: Evidence, sid: str, guest: HaGuest) -> ProofGap | Non
             return gaps.NO_BACKUP.because_of(finding)
     forecast = site.answers[sid].forecast if sid in site.answers else None
     outlook = guest.outlook or (forecast.outlook if forecast else None)
+    if outlook is not None and (storages := several_storages(outlook.settings)):
+        return gaps.SEVERAL_STORAGES(storages=storages)
     if outlook is not None and is_other_storage(backup.restore.storage, outlook.settings):
         return gaps.COPY_ON_OTHER_STORAGE(storage=boot_storage(outlook.settings), onto=backup.restore.storage)
     found = obstacle_of_restore(site, sid)

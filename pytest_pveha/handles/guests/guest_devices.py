@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from pytest_pveha.handles.guests.guest_paths import HostPath, holds_data, host_paths, passed_through
 from pytest_pveha.handles.nodes.processor_types import inherited_features, needed_features
-from pytest_pveha.terms.boot_settings import BOOT_VOLUME, BOOT_VOLUME_SIZE, CORES, MEMORY
+from pytest_pveha.terms.boot_settings import BOOT_VOLUME, BOOT_VOLUME_SIZE, CORES, DISK_STORAGES, MEMORY
 from pytest_pveha.terms.guest_os import System, identity_of
 from pytest_pveha.terms.property_strings import disk_size, main_value, options_of
 from pytest_pveha.terms.site_size import MOST_GUESTS
@@ -349,8 +349,15 @@ def boot_settings(config: Mapping[str, str]) -> dict[str, str]:
     settings["NIC model"] = _sorted_list(nic.model for nic in nics(config).values())
     settings["disconnected NICs"] = _sorted_list(key for key, nic in nics(config).items() if nic.is_link_down)
     settings["hook script"] = config.get("hookscript", "")
+    settings[DISK_STORAGES] = _disk_storages(config)
     settings |= _boot_volume(config)
     return {name: value for name, value in settings.items() if value}
+
+
+def _disk_storages(config: Mapping[str, str]) -> str:
+    """Return the storage of each backed-up disk, or its path if it has none. EFI, TPM and CD drives don't count."""
+    disks = [*disks_of(config).values(), *(drive for drive in hardware(config).drives if drive.key.startswith("mp"))]
+    return _sorted_list(f"{disk.key}={disk.storage or disk.volume}" for disk in disks if disk.backed_up)
 
 
 def _boot_volume(config: Mapping[str, str]) -> dict[str, str]:

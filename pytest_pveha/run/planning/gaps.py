@@ -25,7 +25,7 @@ from pytest_pveha.scenario.target_needs import ha_guests
 from pytest_pveha.staging.moves.first_arp import shows_its_boot
 from pytest_pveha.staging.moves.liveness import learn
 from pytest_pveha.terms import left_out
-from pytest_pveha.terms.boot_settings import BOOT_STORAGE, boot_storage, changed_settings
+from pytest_pveha.terms.boot_settings import BOOT_STORAGE, boot_storage, changed_settings, several_storages
 from pytest_pveha.terms.come_back import PROCESS_ONLY
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
@@ -57,6 +57,12 @@ COPY_ELSEWHERE = define(
     "copy-on-other-storage",
     "its copy can't time its boot, because it is restored to {onto}, and the guest boots from {storage}",
     "Remove backup.restore.storage if {storage} takes new disks, so that its copy goes there. Or let it restart once",
+    "unknown",
+)
+SEVERAL_STORAGES = define(
+    "disks-on-several-storages",
+    "its copy can't time its boot, because a copy has all disks on one storage, and the guest uses {storages}",
+    "Let it restart once: `pveha plan --preset acceptance --consent` offers that if it is safe",
     "unknown",
 )
 BOOT_UNSEEN = define(
@@ -230,7 +236,9 @@ def _vms(
             in_backup = known.hardware_in_backup(restores[guest.id])
             present = boot_settings(hardware.config)
             changed_since_backup = changed_settings(in_backup, present)
-            if BOOT_STORAGE in changed_since_backup:
+            if storages := several_storages(present):
+                yield guest.id, SEVERAL_STORAGES(guest.id, storages=listed(storages))
+            elif BOOT_STORAGE in changed_since_backup:
                 yield guest.id, COPY_ELSEWHERE(guest.id, onto=boot_storage(in_backup), storage=boot_storage(present))
             elif changed_since_backup:
                 vmid = GuestId.of(guest.id).number

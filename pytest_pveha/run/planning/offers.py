@@ -24,7 +24,7 @@ from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.staging.moves.first_arp import shows_its_boot
 from pytest_pveha.staging.moves.liveness import learn
-from pytest_pveha.terms.boot_settings import is_other_storage
+from pytest_pveha.terms.boot_settings import is_other_storage, several_storages
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.guest_id import GuestId
@@ -113,12 +113,13 @@ class Offers:
         return restarts
 
     def _booting_elsewhere(self, sids: Iterable[str], storage: str | None) -> set[str]:
-        """Return the guests whose boot a copy on that storage doesn't time."""
+        """Return the guests whose boot a copy doesn't time. ``storage`` is the inventory's for all copies."""
         state = ClusterState.of_pass(self.observer.site)
         elsewhere = set()
         for sid in sids:
-            hardware = state.hardware(sid) if storage else None
-            if hardware and is_other_storage(storage, boot_settings(hardware.config)):
+            hardware = state.hardware(sid)
+            settings = boot_settings(hardware.config) if hardware else None
+            if several_storages(settings) or is_other_storage(storage, settings):
                 elsewhere.add(sid)
         return elsewhere
 

@@ -141,3 +141,17 @@ def test_a_plan_offers_no_restart_of_a_guest_whose_service_isnt_enabled(tmp_path
     (warning,) = services_not_enabled(offers.observer, replace(run_plan(), price=price), offers.rates.scene)
     assert "111" in warning
     assert "worker.service" in warning
+
+
+@pytest.mark.parametrize(("data_storage", "offered"), [("shared", []), ("nas", [["vm:110"]])])
+def test_a_restored_vm_on_several_storages_is_offered_a_restart(tmp_path, data_storage, offered) -> None:
+    storages = [{"name": name, "kind": "nfs", "server": "192.0.2.20"} for name in ("shared", "nas")]
+    data_disk = ("scsi1", f"{data_storage}:vm-110-disk-1,size=8G")
+    site = Moving(tmp_path, sized(110, 1, ha=True, storage="shared", settings=[data_disk]), *OTHERS, storages=storages)
+    site.blocks["guests"] = [{"id": "vm:110", "tier": "gold"}]
+    site.blocks["backup"] = {"storage": "pbs1", "restore": {"ids": [9000, 9009]}}
+    site.site = replace(site.site, guests=Guests([Guest("vm:110", "gold", None, (), agent=True)]))
+    staging = Staging(emptied=(site.evacuations().assuming("pve1", Allowance()),))
+    offers = replace(offers_for(site), asked=Plan("covering", [], staging=staging))
+    restore: Any = SimpleNamespace(footprint=Footprint(targets={"guest": "vm:110"}, risk=Risk.RESTORE))
+    assert [list(offer.guests) for offer in offers.to_time_boots([restore]).offers] == offered

@@ -116,6 +116,15 @@ def test_a_copy_times_a_boot_only_on_its_guests_storage(onto, storages, timed):
 
 
 @pytest.mark.slow
+def test_a_copy_proves_the_restore_but_no_boot_of_a_guest_on_several_storages():
+    together = guest("vm:101", storage="ssd", settings={"scsi1": "ssd:vm-101-disk-1,size=8G"})
+    spread = guest("vm:102", storage="ssd", settings={"scsi1": "hdd:vm-102-disk-1,size=8G"})
+    outcome = restored(together, spread, onto=None, storages={"ssd": {"type": "nfs"}, "hdd": {"type": "nfs"}})
+    assert verdicts(outcome) == {"vm:101": "accepted", "vm:102": "accepted"}, outcome.output
+    assert [sid for sid, boot in boots(outcome).items() if boot] == ["vm:101"]
+
+
+@pytest.mark.slow
 def test_each_kind_of_need_is_told_apart():
     outcome = restored(
         guest("ct:111", needs="vm:119"),

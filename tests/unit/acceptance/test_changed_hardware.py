@@ -4,11 +4,28 @@ import pytest
 
 from pytest_pveha.handles.backup.backups import Contents
 from pytest_pveha.handles.guests.guest_devices import boot_settings, hardware
-from pytest_pveha.terms.boot_settings import BOOT_VOLUME, BOOT_VOLUME_SIZE, changed_settings
+from pytest_pveha.terms.boot_settings import (
+    BOOT_STORAGE,
+    BOOT_VOLUME,
+    BOOT_VOLUME_SIZE,
+    DISK_STORAGES,
+    changed_settings,
+)
 from pytest_pveha.terms.completeness import State
 from tests.unit.acceptance.conftest import Lab, restore_test
 from tests.unit.acceptance.test_changing_site import web_now
-from tests.unit.acceptance.test_completeness import BACKUP, SEEN, answers, due, open_, spared, turn, turns
+from tests.unit.acceptance.test_completeness import (
+    BACKUP,
+    SEEN,
+    UNTIMED,
+    answers,
+    due,
+    finish,
+    open_,
+    spared,
+    turn,
+    turns,
+)
 
 __all__ = ["spared"]
 
@@ -17,6 +34,8 @@ NIC = "virtio=BC:24:11:00:00:01,bridge=vmbr0"
 VM = {"scsi0": DISK, "scsi1": "nas:vm-102-disk-1", "net0": NIC, "memory": "2048", "cores": "2"}
 SIZED = VM | {"scsi0": f"{DISK},size=32G"}
 CONTAINER = {"rootfs": DISK, "features": "nesting=1,keyctl=1"}
+ON_HDD = "hdd:vm-102-disk-1"
+SPREAD = VM | {"scsi1": ON_HDD}
 OLD = boot_settings(VM)
 NEW = boot_settings(VM | {"cpu": "host"})
 
@@ -33,6 +52,10 @@ NEW = boot_settings(VM | {"cpu": "host"})
         (SIZED, {"scsi0": "ceph:vm-102-disk-0,size=3584M"}, ["boot storage", "boot volume's size"]),
         (SIZED, {"scsi0": "files:102/vm-102-disk-1.qcow2,size=32G", "unused0": DISK}, ["boot storage"]),
         (SIZED, {"scsi0": f"{DISK},size=1T", "scsi1": "nas:vm-102-disk-2"}, []),
+        (VM, {"scsi1": ON_HDD}, [DISK_STORAGES]),
+        (VM, {"scsi2": ON_HDD}, [DISK_STORAGES]),
+        (SPREAD, {"scsi1": "nas:vm-102-disk-1"}, [DISK_STORAGES]),
+        (SPREAD, {"scsi1": f"{ON_HDD},size=1T", "scsi2": "nas:vm-102-disk-2"}, []),
         (CONTAINER, {"rootfs": "nas:vm-102-disk-1"}, ["boot volume"]),
         (VM, {"scsi0": f"{DISK},iothread=1", "net0": f"{NIC},queues=4"}, ["I/O thread", "multiqueue"]),
         (VM, {"net1": "e1000,bridge=vmbr0", "hostpci0": "mapping=gpu"}, ["NIC model", "devices"]),
@@ -53,6 +76,41 @@ NEW = boot_settings(VM | {"cpu": "host"})
 )
 def test_which_edits_change_the_hardware(config: dict[str, str], edit: dict[str, str], changed: list[str]) -> None:
     assert changed_settings(boot_settings(config), boot_settings(config | edit)) == changed
+
+
+@pytest.mark.parametrize(
+    ("config", "counts"),
+    [
+        (VM, True),
+        (SPREAD, False),
+        (VM | {"scsi1": "/dev/disk/by-id/wwn-1"}, False),
+        (VM | {"scsi1": f"{ON_HDD},backup=0", "unused0": ON_HDD}, True),
+        (VM | {"efidisk0": ON_HDD, "tpmstate0": ON_HDD}, True),
+        (VM | {"ide0": "hdd:vm-102-cloudinit,media=cdrom", "ide2": "hdd:iso/a.iso,media=cdrom"}, True),
+        (CONTAINER | {"mp0": f"{ON_HDD},mp=/srv,backup=1"}, False),
+        (CONTAINER | {"mp0": "nas:vm-102-disk-1,mp=/srv,backup=1", "mp1": "/mnt/a,mp=/a"}, True),
+    ],
+)
+def test_a_copy_counts_only_if_its_storage_has_all_the_guests_disks(config: dict[str, str], counts: bool) -> None:
+    settings = boot_settings(config)
+    assert changed_settings(settings | {BOOT_STORAGE: "nas"}, settings) == ([] if counts else [DISK_STORAGES])
+
+
+def test_a_run_that_recorded_no_storages_of_disks_still_counts() -> None:
+    now = boot_settings(SPREAD)
+    then = {name: value for name, value in now.items() if name != DISK_STORAGES}
+    assert changed_settings(then, now) == []
+
+
+@pytest.mark.parametrize(("config", "state"), [(VM, State.MISSING), (SPREAD, State.UNPROVABLE)])
+def test_only_a_restart_proves_a_vm_on_several_storages(lab: Lab, spared, config, state) -> None:
+    lab.blocks["backup"] = BACKUP
+    settings = boot_settings(config)
+    turns(lab, **answers(web={"settings": settings, **UNTIMED}))
+    assert open_(lab, guests=web_now(settings=settings))["vm:102"] == state
+    assert ("Allow the restart" in str(finish(lab, guests=web_now(settings=settings)))) == (config is SPREAD)
+    turn(lab, "pve1", judged=answers(web={"settings": settings}))
+    assert "vm:102" not in open_(lab, guests=web_now(settings=settings))
 
 
 def test_a_run_that_recorded_no_boot_volume_still_counts() -> None:
