@@ -20,7 +20,7 @@ from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offer_comparison import STEADY, Addresses, Comparison, Steadiness
 from pytest_pveha.observe.offers import GUEST_TIMEOUT, Offer
-from pytest_pveha.terms.autostart import units_among
+from pytest_pveha.terms.autostart import containers_of, programs_among, units_among
 from pytest_pveha.terms.lists import listed, named_ports
 
 TryPorts = Callable[[Collection[int]], Collection[int]]
@@ -166,7 +166,7 @@ class BootWatch:
             stopped=sorted((last.stopped | crashing).difference(failed)),
             held=sorted(self._held),
             newer=sorted(last.newer),
-            unseen=sorted([*last.unseen, *left_out]),
+            unseen=sorted([*last.unseen, *left_out, *programs_among(self._offer.not_enabled)]),
             not_enabled=sorted(self._offer.not_enabled.intersection(last.missing).difference(failed)),
             started_anyway=sorted(by_hand & last.present) if self._copy else (),
         )
@@ -226,7 +226,7 @@ class BootWatch:
         deadline = self._clock.deadline
         is_windows = inside.is_windows()
         # a probe may ask a port that is only forwarded, so that nothing in the guest listens on it
-        is_compared = offer.is_from_inside and bool(offer.ports or offer.units)
+        is_compared = offer.is_from_inside and bool(offer.ports or offer.units or offer.named_containers)
         if is_windows:
             has_services = bool(offer.units or offer.unsure_units)
             units, owners = windows_services(inside, deadline(GUEST_TIMEOUT)) if has_services else (None, {})
@@ -261,9 +261,11 @@ class BootWatch:
 
     def _compare(self, units: dict[str, Unit] | None, listening: Listening, *, is_compared: bool) -> None:
         found = self._with_units(units)
-        if units is not None and self._offer.named_containers:
+        has_no_systemd = self._offer.idle_units is None
+        if self._offer.named_containers and (units is not None or has_no_systemd):
             inside = self._observer.site.inside(self._sid, self.node)
-            running = container_names(inside, self._clock.deadline(GUEST_TIMEOUT), units)
+            had_dockerd = bool(containers_of("Docker", self._offer.named_containers))
+            running = container_names(inside, self._clock.deadline(GUEST_TIMEOUT), units or {}, has_dockerd=had_dockerd)
             found.add_containers(self._offer, running, of_copy=self._copy is not None)
         if is_compared:
             found.add_sockets(self._offer, listening, cache(self._read_addresses))

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, fields, replace
+from itertools import product
 from typing import Any, Final
 
 from pytest_pveha.base.errors import AuthRefused, SiteError
@@ -11,13 +12,14 @@ from pytest_pveha.base.passes import once_per_pass
 from pytest_pveha.handles.guests.agent import AgentAway, CannotRun, Inside
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.guests.guest_containers import DOCKER_UNITS, StartedBy, container_starts
+from pytest_pveha.handles.guests.guest_processes import Processes, read_processes
 from pytest_pveha.handles.guests.guest_sockets import (
     FORWARD,
     SESSION,
     TCP,
+    UDP,
     Listening,
     Socket,
-    linux_sockets,
     socket_owners,
     windows_sockets,
     with_tables,
@@ -28,7 +30,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.json_models import Shape, model
 from pytest_pveha.observe.busy_agents import despite_freeze
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.terms.autostart import port_name
+from pytest_pveha.terms.autostart import port_name, program_name, programs_among, units_among
 
 GUEST_TIMEOUT: Final = 30.0
 """Seconds allowed for one of our own programs in a guest."""
@@ -83,7 +85,7 @@ class Offer:
     units: frozenset[str] = frozenset()
     """The systemd units or Windows services that must run again."""
     not_enabled: frozenset[str] = frozenset()
-    """Those of them that nothing starts at boot, and such containers and logins' ports (``terms/autostart.py``)."""
+    """Those of them that nothing starts at boot, and such containers, ports and programs (``terms/autostart.py``)."""
     unsure_units: frozenset[str] = frozenset()
     """Further units that ran, and that a healthy guest may lack after a boot."""
     held_by_docker: frozenset[int] = frozenset()
@@ -98,12 +100,16 @@ class Offer:
     @property
     def is_from_inside(self) -> bool:
         """Whether the guest itself has told us."""
-        return not self.declared and (bool(self.ports or self.units) or self.idle_units is not None)
+        return not self.declared and (
+            bool(self.ports or self.units or self.named_containers) or self.idle_units is not None
+        )
 
     @property
     def would_stay_down(self) -> frozenset[str]:
-        """The services that no boot would start. A cluster manager in the guest may start any of them."""
-        return self.not_enabled if self.units.isdisjoint(_CLUSTER_MANAGERS) else frozenset()
+        """The services that no boot would start. A cluster manager in the guest may start any unit."""
+        if self.units.isdisjoint(_CLUSTER_MANAGERS):
+            return self.not_enabled
+        return self.not_enabled.difference(units_among(self.not_enabled))
 
     def to_json(self) -> dict[str, Any]:
         """Return the offer as the journal has it. Only ``from_json`` looks into that."""
@@ -125,12 +131,13 @@ class Offer:
             return self
         places = {(socket.protocol, socket.address, socket.port) for socket in self.sockets}
         ports = {port_name(protocol, port) for protocol, _, port in places}
+        programs = programs_among(self.not_enabled)
         both = replace(
             later,
             ports=self.ports & later.ports,
             sockets=frozenset(one for one in later.sockets if (one.protocol, one.address, one.port) in places),
             units=self.units & later.units,
-            not_enabled=later.not_enabled & {*self.units, *self.named_containers, *ports},
+            not_enabled=later.not_enabled & {*self.units, *self.named_containers, *ports, *programs},
             named_containers=self.named_containers & later.named_containers,
             unsure_units=self.unsure_units & later.unsure_units,
             containers=min(self.containers, later.containers),
@@ -166,12 +173,16 @@ def _not_enabled(site: Site, sid: str, node: str) -> frozenset[str]:
         if inside.is_windows():
             return _told_by(site, inside, frozenset()).would_stay_down
         deadline = site.clock.deadline
-        units = units_at_once(inside, deadline(GUEST_TIMEOUT))
-        owners = socket_owners(inside, deadline(GUEST_TIMEOUT))
+        processes = read_processes(inside, deadline(GUEST_TIMEOUT))
+        units: dict[str, Unit] = {}
+        with suppress(CannotRun, ProgramFailed):  # it has another init system
+            units = units_at_once(inside, deadline(GUEST_TIMEOUT))
+        owners = socket_owners(inside, deadline(GUEST_TIMEOUT), processes.sockets)
         listening = Listening(frozenset(), range(0))
-        if SESSION in owners.values():
+        if units and SESSION in owners.values():
             listening = with_tables(inside, deadline(GUEST_TIMEOUT), owners)
-        return _with_containers(offer_of(listening, units, frozenset()), site, inside, units).would_stay_down
+        offer = _with_programs(offer_of(listening, units, frozenset()), processes, units)
+        return _with_containers(offer, site, inside, units, processes).would_stay_down
     return frozenset()
 
 
@@ -194,17 +205,33 @@ def _told_by(site: Site, inside: Inside, probed: frozenset[int]) -> Offer:
         kept = frozenset(one for one in kept if one.owner != SESSION or one.is_reachable or one.port in probed)
         return offer_of(Listening(kept, listening.dynamic), units, probed)
 
-    listening = linux_sockets(inside, deadline(GUEST_TIMEOUT), with_owners=True)
+    processes = read_processes(inside, deadline(GUEST_TIMEOUT))
+    owners = socket_owners(inside, deadline(GUEST_TIMEOUT), processes.sockets)
+    listening = with_tables(inside, deadline(GUEST_TIMEOUT), owners)
     try:
         units = systemd_units(inside, deadline(GUEST_TIMEOUT))
     except CannotRun, ProgramFailed:  # it has another init system
-        return offer_of(listening, {}, probed)
+        return _with_containers(offer_of(listening, {}, probed), site, inside, {}, processes)
     idle_units = frozenset(name for name, unit in units.items() if unit.state in (State.IDLE, State.FAILED))
-    return replace(_with_containers(offer_of(listening, units, probed), site, inside, units), idle_units=idle_units)
+    offer = _with_programs(offer_of(listening, units, probed), processes, units)
+    return replace(_with_containers(offer, site, inside, units, processes), idle_units=idle_units)
 
 
-def _with_containers(offer: Offer, site: Site, inside: Inside, units: Mapping[str, Unit]) -> Offer:
-    starts = container_starts(inside, site.clock.deadline(GUEST_TIMEOUT), units)
+def _with_programs(offer: Offer, processes: Processes, units: Mapping[str, Unit]) -> Offer:
+    """Add the programs of logins. Where a login's port counts already, that stands for them: a copy can show it."""
+    if not units:  # other init systems leave a restarted service in the login's cgroup
+        return offer
+    programs = set()
+    for name, ports in processes.of_logins:
+        if offer.not_enabled.isdisjoint(port_name(protocol, port) for protocol, port in product((TCP, UDP), ports)):
+            programs.add(program_name(name))
+    return replace(offer, not_enabled=offer.not_enabled | programs)
+
+
+def _with_containers(
+    offer: Offer, site: Site, inside: Inside, units: Mapping[str, Unit], processes: Processes
+) -> Offer:
+    starts = container_starts(inside, site.clock.deadline(GUEST_TIMEOUT), units, has_dockerd=processes.has_dockerd)
     named = frozenset(name for name, by in starts.items() if by is not StartedBy.ANOTHER_PROGRAM)
     by_hand = {name for name, by in starts.items() if by is StartedBy.NOTHING}
     daemons = set()

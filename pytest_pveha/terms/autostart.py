@@ -15,6 +15,14 @@ def container_name(engine: str, name: str) -> str:
     return f"{engine} container {name}"
 
 
+def program_name(name: str) -> str:
+    return f"program {name}"
+
+
+def programs_among(names: Collection[str]) -> list[str]:
+    return sorted(name for name in names if name.startswith(program_name("")))
+
+
 def units_among(names: Collection[str]) -> list[str]:
     return sorted(name for name in names if " " not in name)
 
@@ -24,14 +32,16 @@ def how_to_start_at_boot(names: Collection[str]) -> str:
     steps = []
     if units := units_among(names):
         steps.append(f"run `{shlex.join(['systemctl', 'enable', *units])}` in it")
-    if in_docker := _containers_of("Docker", names):
+    if in_docker := containers_of("Docker", names):
         steps.append(f"run `{shlex.join(['docker', 'update', '--restart', 'unless-stopped', *in_docker])}` in it")
-    others = sorted(set(names).difference(units, (container_name("Docker", name) for name in in_docker)))
+    if programs := programs_among(names):
+        steps.append(f"either stop {', '.join(programs)} or let an enabled service start that")
+    others = sorted(set(names).difference(units, programs, (container_name("Docker", name) for name in in_docker)))
     if others:
         steps.append(f"let an enabled service start the program behind {', '.join(others)}")
     return " and ".join(steps)
 
 
-def _containers_of(engine: str, names: Collection[str]) -> list[str]:
+def containers_of(engine: str, names: Collection[str]) -> list[str]:
     prefix = container_name(engine, "")
     return sorted(name.removeprefix(prefix) for name in names if name.startswith(prefix))

@@ -59,18 +59,20 @@ class _Service(NamedTuple):
     folder: str
 
 
-def container_names(inside: Inside, deadline: Deadline, units: Mapping[str, Unit]) -> set[str]:
+def container_names(inside: Inside, deadline: Deadline, units: Mapping[str, Unit], *, has_dockerd: bool) -> set[str]:
     """Return the running containers, such as ``Docker container web``."""
     names = set()
-    for client in _clients(units):
+    for client in _clients(units, has_dockerd=has_dockerd):
         names |= {_full_name(client, name) for name in _running(inside, deadline, client)}
     return names
 
 
-def container_starts(inside: Inside, deadline: Deadline, units: Mapping[str, Unit]) -> dict[str, StartedBy]:
+def container_starts(
+    inside: Inside, deadline: Deadline, units: Mapping[str, Unit], *, has_dockerd: bool
+) -> dict[str, StartedBy]:
     """Return what would start each running container after a boot. Those of rootless engines aren't listed."""
     starts = {}
-    for client in _clients(units):
+    for client in _clients(units, has_dockerd=has_dockerd):
         containers = list(_inspected(inside, deadline, client))
         lacks_policy = any(container.policy not in _LASTING_POLICIES for container in containers)
         services = _services(inside, deadline, units) if lacks_policy or client == _PODMAN else []
@@ -85,10 +87,12 @@ def container_starts(inside: Inside, deadline: Deadline, units: Mapping[str, Uni
     return starts
 
 
-def _clients(units: Mapping[str, Unit]) -> list[str]:
+def _clients(units: Mapping[str, Unit], *, has_dockerd: bool) -> list[str]:
     """Return the clients of the engines that run. Asking an idle Docker would start it."""
     running = {name for name, unit in units.items() if unit.state is State.RUNNING}
     clients = [client for name, client in DOCKER_UNITS.items() if name in running]
+    if has_dockerd and not clients and "docker.socket" not in running:
+        clients.append("docker")
     if any(map(_PODMAN_SCOPE.fullmatch, running)):
         clients.append(_PODMAN)
     return clients
@@ -118,6 +122,8 @@ def _inspected(inside: Inside, deadline: Deadline, client: str) -> Iterator[_Con
 
 def _services(inside: Inside, deadline: Deadline, units: Mapping[str, Unit]) -> list[_Service]:
     """Return the services that are enabled or still run. The latter answer for their containers themselves."""
+    if not units:  # it has another init system
+        return []
     loaded = {name for name in units if name.endswith(".service")}
     wanted = "Id,ExecStartPre,ExecStart,WorkingDirectory,WantedBy,RequiredBy"
     shown = output_of(inside, deadline, "systemctl", "show", "-p", wanted, "--", *sorted({*loaded, _PODMAN_RESTART}))

@@ -63,7 +63,7 @@ _ROW = re.compile(r" *\d+: ((?:[0-9A-F]{8}){1,4}):([0-9A-F]{4}) 0+:0000 (0A|07) 
 _RANGE = re.compile(r"^(\d+)\s(\d+)$", re.MULTILINE)
 _OWNED = re.compile(r':(\d+) +\S+:\* *(?:users:\(\("([^"\n]*)")?.*?ino:(\d+) .*? cgroup:(\S+)')
 _SSH_SERVERS: Final = frozenset({"sshd", "sshd-session", "dropbear"})
-_OF_A_SESSION = re.compile(r"/session-[^/]+\.scope|/\.lxc\b|/(?:tmux|vte)-spawn-[^/]+\.scope")
+OF_A_SESSION = re.compile(r"/session-[^/]+\.scope|/\.lxc\b|/(?:tmux|vte)-spawn-[^/]+\.scope")
 _OF_A_USER = re.compile(r"/user@(\d+)\.service/")
 _STARTED_BY_HAND = re.compile(r"/(?:run|app|podman)-[^/]+\.scope|/run-[^/]+\.service")
 _SERVICE = re.compile(r"[^/]+\.service")
@@ -75,7 +75,11 @@ _WINDOWS_FIGURE = re.compile(r": *(\d+)\s*$", re.MULTILINE)
 
 def linux_sockets(inside: Inside, deadline: Deadline, *, with_owners: bool) -> Listening:
     """Return what a Linux guest listens on. Only ``ss`` tells the owners, and only since Linux 5.8."""
-    return with_tables(inside, deadline, socket_owners(inside, deadline) if with_owners else {})
+    listing = ""
+    if with_owners:
+        with suppress(CannotRun, ProgramFailed):
+            listing = output_of(inside, deadline, "ss", "-tulne", "-p")
+    return with_tables(inside, deadline, socket_owners(inside, deadline, listing))
 
 
 def with_tables(inside: Inside, deadline: Deadline, owners: Mapping[str, str]) -> Listening:
@@ -98,21 +102,27 @@ def _address(digits: str) -> str:
     return str(address.ipv4_mapped or address) if isinstance(address, IPv6Address) else str(address)
 
 
-def socket_owners(inside: Inside, deadline: Deadline) -> dict[str, str]:
-    """Return each listening socket's owner by its inode; nothing if the guest can't tell."""
+def socket_owners(inside: Inside, deadline: Deadline, listing: str) -> dict[str, str]:
+    """Return the owner of each socket that ``ss`` has listed, by its inode."""
     owners = {}
     lingers = cache(partial(_lingers, inside, deadline))
-    with suppress(CannotRun, ProgramFailed):
-        listing = output_of(inside, deadline, "ss", "-tulne", "-p")
-        for port, program, inode, group in _OWNED.findall(listing):
-            user = _OF_A_USER.search(group)
-            if _OF_A_SESSION.search(group) or (user and not lingers(user[1])):
-                owners[inode] = FORWARD if _is_forward(program, port, listing) else SESSION
-            elif user and _STARTED_BY_HAND.search(group):
-                owners[inode] = SESSION
-            elif service := _SERVICE.search(group):
-                owners[inode] = service[0]
+    for port, program, inode, group in _OWNED.findall(listing):
+        user = _OF_A_USER.search(group)
+        if OF_A_SESSION.search(group) or (user and not lingers(user[1])):
+            owners[inode] = FORWARD if _is_forward(program, port, listing) else SESSION
+        elif user and _STARTED_BY_HAND.search(group):
+            owners[inode] = SESSION
+        elif service := _SERVICE.search(group):
+            owners[inode] = service[0]
     return owners
+
+
+def ports_by_cgroup(listing: str) -> dict[str, set[int]]:
+    """Return the ports that ``ss`` has listed."""
+    ports: dict[str, set[int]] = {}
+    for port, _, _, group in _OWNED.findall(listing):
+        ports.setdefault(group, set()).add(int(port))
+    return ports
 
 
 def _is_forward(program: str, port: str, listing: str) -> bool:

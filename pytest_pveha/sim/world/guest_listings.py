@@ -70,6 +70,20 @@ def ss(world: Core, guest: Guest) -> str:
     return "".join(rows)
 
 
+def processes(world: Core, guest: Guest) -> str:
+    """Return the lines of /proc for our own ``grep``, and for a login and Docker, which have run for a day."""
+    names = {unit.name for unit in units(world, guest)}
+    running = []
+    if SESSION in names:
+        running += [(name, f"user.slice/user-0.slice/{SESSION}") for name in ("bash", "worker")]
+    if "docker.service" in names:
+        running.append(("dockerd", "system.slice/docker.service"))
+    rows = [f"/proc/self/stat:9000 (grep) R 1 {'0 ' * 17}8640000 0\n"]
+    for pid, (name, group) in enumerate(running, _SESSION_PID):
+        rows.append(f"/proc/{pid}/stat:{pid} ({name}) S 1 {'0 ' * 17}100 0\n/proc/{pid}/cgroup:0::/{group}\n")
+    return "".join(rows)
+
+
 def inspect_containers(world: Core, guest: Guest) -> str:
     """Return what our template prints: each container's name, program, arguments, image, policy and labels."""
     rows = [[f"/{name}", "/app", [], "app:1", policy, {}] for name, policy in containers(world, guest).items()]

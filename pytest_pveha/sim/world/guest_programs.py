@@ -57,6 +57,8 @@ def run(world: Core, guest: Guest, words: Sequence[str]) -> tuple[int, str, str]
             return 0, guest_listings.proc_net(world, guest), ""
         case ["ss", *_]:
             return 0, guest_listings.ss(world, guest), ""
+        case ["/bin/sh", "-c", script] if script.startswith("ss "):
+            return 0, guest_listings.ss(world, guest) + guest_listings.processes(world, guest), ""
         case ["docker", "ps", *_]:
             return 0, "".join(f"{name}\n" for name in guest_services.containers(world, guest)), ""
         case ["docker", "container", "inspect", *_]:

@@ -27,6 +27,7 @@ def observer_of(recording: str) -> FakeObserver:
     for part in f"\n{(RECORDED / f'{recording}.txt').read_text()}".split("\n$ ")[1:]:
         command, _, out = part.partition("\n")
         replies[command] = f"{out}\n"
+    replies["/bin/sh -c"] = replies["ss -tulne"]  # the recordings have no processes
 
     def run(words: tuple[str, ...]) -> ProgramResult:
         return ProgramResult(0, replies[" ".join(words[:2])], "", NOW, NOW)

@@ -1,4 +1,4 @@
-"""Which ports of a login, and which containers, no boot would start."""
+"""Which ports and programs of a login, and which containers, no boot would start."""
 
 import json
 
@@ -6,6 +6,7 @@ import pytest
 
 from pytest_pveha.handles.guests.agent import Inside, ProgramResult
 from pytest_pveha.observe.offers import Offer, read_offer
+from pytest_pveha.terms.autostart import how_to_start_at_boot
 from tests.support.fake_site import NOW, fake, fake_observer
 
 LOGIN = "/user.slice/user-0.slice/session-3.scope"
@@ -24,11 +25,11 @@ def offered(replies: dict[str, str]) -> Offer:
 
 
 def on_loopback(port: int, program: str, group: str, linger: str = "no") -> Offer:
-    process = f'users:(("{program}",pid=286,fd=3)) uid:1000'
+    holder = f'users:(("{program}",pid=286,fd=3)) uid:1000'
     return offered(
         {
             "grep -hE": f"local_address\n 0: 0100007F:{port:04X} 00000000:0000 0A 0:0 0:0 0 0 0 77 1\n",
-            "ss -tulne": f"tcp LISTEN 0 128 127.0.0.1:{port} 0.0.0.0:* {process} ino:77 sk:5 cgroup:{group} <->\n",
+            "/bin/sh -c": f"tcp LISTEN 0 128 127.0.0.1:{port} 0.0.0.0:* {holder} ino:77 sk:5 cgroup:{group} <->\n",
             "systemctl list-units": "user@1000.service loaded active running User\n",
             "loginctl show-user": f"Linger={linger}\n",
         }
@@ -62,6 +63,78 @@ def test_a_port_that_only_one_reading_has_prevents_no_stop() -> None:
     earlier = on_loopback(3001, "node", LOGIN)
     later = on_loopback(3000, "node", LOGIN)
     assert (earlier.lasting(later).would_stay_down, later.lasting(later).would_stay_down) == (set(), {"port 3000"})
+
+
+def process(pid: int, name: str, group: str = LOGIN, *, parent: int = 1, age: int = 7200, state: str = "S") -> str:
+    stat = f"{pid} ({name}) {state} {parent} {'0 ' * 17}{(90000 - age) * 100} 0"
+    return f"/proc/{pid}/stat:{stat}\n/proc/{pid}/cgroup:0::{group}\n"
+
+
+def running(*lines: str, units: str = "cron.service loaded active running Cron\n", tables: str = "") -> Offer:
+    own = process(9, "grep", age=0).replace("/9/", "/self/")
+    replies = {"grep -hE": f"local_address\n{tables}", "systemctl list-units": units}
+    return offered(replies | {"/bin/sh -c": "".join([*lines, own])})
+
+
+@pytest.mark.parametrize("group", [LOGIN, "/.lxc", f"{MANAGER}/tmux-spawn-1f.scope"])
+def test_a_logins_worker_would_stay_down(group: str) -> None:
+    logins = [process(2, "sshd-session", group), process(3, "tmux: server", group), process(4, "bash", group, parent=3)]
+    offer = running(*logins, process(5, "python3", group, parent=4))
+    assert offer.lasting(offer).would_stay_down == {"program python3"}
+    assert running(*logins).lasting(offer).would_stay_down == set()
+    remedy = how_to_start_at_boot(offer.would_stay_down)
+    assert remedy == "either stop program python3 or let an enabled service start that"
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        pytest.param([process(2, "python3", age=3500)], id="young"),
+        pytest.param([process(2, "python3", state="T")], id="suspended"),
+        pytest.param([process(2, "python3", "/system.slice/bot.service")], id="service"),
+        pytest.param([process(2, "sudo"), process(3, "less"), process(4, "htop"), process(5, "ssh-agent")], id="tools"),
+        pytest.param([process(2, "nvim"), process(3, "gopls", parent=2)], id="an editor's helper"),
+        pytest.param([process(2, "crond"), process(3, "rsync", parent=2)], id="cron's job"),
+        pytest.param([process(2, "xfce4-session"), process(3, "firefox")], id="desktop"),
+    ],
+)
+def test_what_is_no_worker_prevents_no_stop(lines: list[str]) -> None:
+    assert running(*lines).would_stay_down == set()
+
+
+def test_a_logins_port_stands_only_for_the_programs_of_that_login() -> None:
+    socket = f"tcp LISTEN 0 128 *:3000 *:* ino:77 sk:5 cgroup:{LOGIN} <->\n"
+    tables = " 0: 00000000:0BB8 00000000:0000 0A 0:0 0:0 0 0 0 77 1\n"
+    offer = running(socket, process(2, "node"), process(3, "php", "/.lxc"), tables=tables)
+    assert offer.would_stay_down == {"port 3000", "program php"}
+
+
+def test_a_cluster_manager_starts_only_units() -> None:
+    others = frozenset({"port 3000", "program php", "Docker container web"})
+    offer = Offer(units=frozenset({"keepalived.service", "haproxy.service"}), not_enabled=others | {"haproxy.service"})
+    assert offer.would_stay_down == others
+
+
+@pytest.mark.parametrize(
+    ("units", "stays_down"),
+    [
+        ("", True),
+        ("moby.service loaded active running D\n", True),
+        ("docker.socket loaded active listening D\n", False),
+    ],
+    ids=["no systemd", "another unit", "an idle Docker beside a rootless one"],
+)
+def test_docker_is_asked_if_its_daemon_runs(units: str, stays_down: bool) -> None:
+    replies = {
+        "grep -hE": "local_address\n",
+        "/bin/sh -c": process(2, "dockerd", "/"),
+        "systemctl list-units": units,
+        "docker ps": "web\n",
+        "docker container": json.dumps(["/web", "/app", [], "shop:1", "no", {}]),
+    }
+    offer = offered(replies)
+    assert offer.is_from_inside
+    assert offer.would_stay_down == ({"Docker container web"} if stays_down else set())
 
 
 def unit(command: str, name: str = "shop.service", wanted_by: str = "multi-user.target", folder: str = "") -> str:

@@ -7,13 +7,14 @@ import pytest
 from pytest_pveha.base.clock import SECOND
 from pytest_pveha.base.errors import HealFailed, Interrupted, PreflightRefused
 from pytest_pveha.faults.power import PowerCut
+from pytest_pveha.handles.guests import guest_processes
 from pytest_pveha.handles.guests.guest import Guest as WatchedGuest
 from pytest_pveha.logbook.kinds import BootLine, Seen, Services
 from pytest_pveha.logbook.open_runs import lost_offers, open_offers
 from pytest_pveha.observe.offers import Offer
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.scenario.restarted_guests import RestartedGuests
-from pytest_pveha.sim.world import guest_services
+from pytest_pveha.sim.world import guest_programs, guest_services
 from pytest_pveha.sim.world.guest_services import EARLY, serves_all
 from pytest_pveha.sim.world.model import Guest
 from pytest_pveha.staging.healing.lost_services import require_services_back
@@ -112,7 +113,8 @@ def test_what_starts_on_demand_or_has_a_random_port_is_not_lost(system: dict) ->
     ],
     ids=["Docker", "systemd", "a login's random port"],
 )
-def test_what_we_cant_ask_is_neither_lost_nor_seen(service: dict, seen_less: dict) -> None:
+def test_what_we_cant_ask_is_neither_lost_nor_seen(monkeypatch, service: dict, seen_less: dict) -> None:
+    monkeypatch.setattr(guest_processes, "LONG_RUNNING", 7 * 86400)  # an older program would prevent the restart
     night = Night(guest(110, ha=True, services=[service]), blocks=RESTART)
     night.empty()
     services = boots(night)[0].services
@@ -134,6 +136,7 @@ def test_no_guest_stops_whose_running_service_isnt_enabled(monkeypatch, kind: di
     assert (night.end(), night.told("guest_process_stop")) == ([], [])
 
 
+WORKER = {"port": 0, "starts": "in a session"}
 STARTED_BY_HAND = [
     pytest.param({"port": 8080, "starts": "in a session"}, "port 8080", id="nohup"),
     pytest.param({"port": 5140, "protocol": "udp", "starts": "in a session"}, "UDP port 5140", id="UDP"),
@@ -142,7 +145,7 @@ STARTED_BY_HAND = [
 
 
 @pytest.mark.parametrize("is_seen_early", [True, False], ids=["in the plan", "just before the stop"])
-@pytest.mark.parametrize(("service", "name"), STARTED_BY_HAND)
+@pytest.mark.parametrize(("service", "name"), [*STARTED_BY_HAND, pytest.param(WORKER, "program worker", id="no port")])
 def test_no_guest_stops_whose_application_was_started_by_hand(monkeypatch, service, name, is_seen_early) -> None:
     if not is_seen_early:
         monkeypatch.setattr(MoveFacts, "not_enabled", lambda facts, sid: ())
@@ -165,13 +168,32 @@ def test_an_application_that_our_restart_has_lost_makes_the_cluster_dirty(monkey
     assert lost_offers(night.lines) == []
 
 
-@pytest.mark.parametrize(
-    "service", [{"port": 0, "starts": "in a session"}, {"port": 0, "held_by": "docker"}], ids=["shell", "policy"]
-)
-def test_a_shell_or_a_container_with_a_restart_policy_prevents_no_restart(service: dict) -> None:
-    night = Night(guest(110, kind="ct", ha=True, services=[service]), blocks=CLEAN_STOP)
+def test_a_logins_program_that_our_restart_has_lost_is_named_but_not_dirty(monkeypatch) -> None:
+    monkeypatch.setattr(Offer, "would_stay_down", frozenset())
+    night = Night(guest(110, kind="ct", ha=True, services=[WORKER]), blocks=CLEAN_STOP)
     night.empty()
-    assert (boots(night)[0].services.is_complete, night.harm) == (True, [])
+    assert (boots(night)[0].services.unseen, lost_offers(night.lines)) == (["program worker"], [])
+
+
+@pytest.mark.parametrize("is_seen_early", [True, False], ids=["in the plan", "just before the stop"])
+def test_no_guest_without_systemd_stops_whose_container_lacks_a_policy(monkeypatch, is_seen_early: bool) -> None:
+    monkeypatch.setattr(guest_programs, "LINUX", guest_programs.LINUX - {"systemctl", "ss"})
+    if not is_seen_early:
+        monkeypatch.setattr(MoveFacts, "not_enabled", lambda facts, sid: ())
+    night = Night(guest(110, kind="ct", services=[{"port": 0, "held_by": "docker", "starts": "by hand"}]))
+    with pytest.raises(PreflightRefused, match="wouldn't start Docker container worker"):
+        night.empty()
+    assert (night.end(), night.told("guest_process_stop")) == ([], [])
+
+
+@pytest.mark.parametrize("lacks", [set(), {"systemctl", "ss"}], ids=["systemd", "Alpine"])
+def test_a_container_with_a_restart_policy_prevents_no_restart(monkeypatch, lacks: set[str]) -> None:
+    monkeypatch.setattr(guest_programs, "LINUX", guest_programs.LINUX - lacks)
+    night = Night(guest(110, kind="ct", ha=True, services=[{"port": 0, "held_by": "docker"}]), blocks=CLEAN_STOP)
+    night.empty()
+    services = boots(night)[0].services
+    assert (services.is_complete, night.harm) == (True, [])
+    assert "Docker container worker" in services.running
 
 
 def test_a_vm_whose_service_isnt_enabled_migrates_live_although_it_may_restart() -> None:
