@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from pytest_pveha.acceptance.counting.expiry import EARLY
+from pytest_pveha.acceptance.new_services import new_services
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.recovery import GuestRecovery
@@ -41,7 +42,7 @@ def has_boot(site: Evidence, sid: str) -> bool:
         return False
     if site.setback_since(sid, timed) or site.changed_hardware(sid, timed.entry.times.boots[sid].settings):
         return False
-    return _is_fast_enough(answer.forecast)
+    return _is_fast_enough(answer.forecast) and not new_services(site, sid)
 
 
 def had_boot(site: Evidence, sid: str, run: SourceRun) -> bool:

@@ -8,8 +8,9 @@ from typing import Final, NamedTuple
 from pytest_pveha.acceptance.exceptions import excepted
 from pytest_pveha.acceptance.known_boots import had_boot, has_boot, timed_in
 from pytest_pveha.acceptance.model import READY, Status
+from pytest_pveha.acceptance.new_services import has_new_service_since
 from pytest_pveha.acceptance.node_turns import nodes_to_lose
-from pytest_pveha.acceptance.proving.gaps import NEED_DID_NOT_JOIN
+from pytest_pveha.acceptance.proving.gaps import NEED_DID_NOT_JOIN, NEW_SERVICES
 from pytest_pveha.acceptance.proving.guest_needs import SEEN_IN_A_COPY
 from pytest_pveha.acceptance.proving_runs import (
     BACKUP_TRIAL,
@@ -489,7 +490,8 @@ class _Job:
     def _restore(self, guest: AdvisedRequirement, sid: str) -> Iterator[_Reason]:
         """Yield the restore of ``sid`` for the guest if it is selected, or as given up after ``TRIES`` runs in vain."""
         test = self.site.restore_test(sid)
-        if restores_in_vain(self.site, sid, of_newest_backup=guest.has_gap(*SEEN_IN_A_COPY)) >= TRIES:
+        needs_a_backup = guest.has_gap(NEW_SERVICES, *SEEN_IN_A_COPY)
+        if restores_in_vain(self.site, sid, of_newest_backup=needs_a_backup) >= TRIES:
             if without_target(test) in self._attempts:
                 text = f"The last {TRIES} restores of {guest.name} didn't prove it."
                 yield _Reason(text, is_given_up=True, restore=test)
@@ -555,6 +557,8 @@ def _saw_guest_as_now(site: Evidence, run: SourceRun, sid: str) -> bool:
     """Return whether the run found that guest with its present needs, hardware, place in the start order and RTO."""
     # it was absent or without HA then, or has failed to come back since
     if sid not in run.production or site.was_different(sid, run) or site.setback_since(sid, run):
+        return False
+    if has_new_service_since(site, sid, run):
         return False
     forecast = run.forecasts.get(sid)
     if forecast is None:

@@ -4,6 +4,7 @@ from typing import Final
 
 from pytest_pveha.acceptance.known_boots import has_boot
 from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.new_services import new_services
 from pytest_pveha.acceptance.node_turns import node_turns
 from pytest_pveha.acceptance.proving_runs import (
     TRIES,
@@ -57,7 +58,8 @@ def due_tests(status: AdvisedStatus) -> frozenset[str]:
     sids = {proving_run.restore for proving_run in needed_runs(status, Kind.GUEST)} - {""}
     if not sids:  # otherwise one of those restores proves the classic test too
         sids = {proving_run.restore for proving_run in needed_runs(status, Kind.TEST)} - {""}
-    due = {site.restore_test(sid) for sid in sids if restores_in_vain(site, sid) < TRIES}
+    tries = {sid: restores_in_vain(site, sid, of_newest_backup=bool(new_services(site, sid))) for sid in sids}
+    due = {site.restore_test(sid) for sid in sids if tries[sid] < TRIES}
     due |= {site.restore_test(guest.id) for guest in status.of(Kind.GUEST) if may_be_repaired(site, guest)}
     for result in site.fresh:
         if result.outcome not in (Outcome.ACCEPTED, Outcome.NOT_PROVEN):

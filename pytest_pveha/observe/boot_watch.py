@@ -169,6 +169,7 @@ class BootWatch:
             unseen=sorted([*last.unseen, *left_out, *programs_among(self._offer.not_enabled)]),
             not_enabled=sorted(self._offer.not_enabled.intersection(last.missing).difference(failed)),
             started_anyway=sorted(by_hand & last.present) if self._copy else (),
+            not_awaited=sorted(last.not_awaited),
         )
         if self.lacks_floating_address:
             unseen = [*services.unseen, *services.stopped]

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from pytest_pveha.base.clock import SECOND
 from pytest_pveha.handles.guests.guest_sockets import TCP, Listening, Socket
-from pytest_pveha.handles.guests.guest_units import State, Unit
+from pytest_pveha.handles.guests.guest_units import Starts, State, Unit
 from pytest_pveha.observe.offers import Offer, running_containers
 from pytest_pveha.terms.autostart import port_name
 from pytest_pveha.terms.grouping import grouped
@@ -40,6 +40,8 @@ class Comparison:
     """What isn't back, but may be absent in a healthy guest."""
     optional: set[str] = field(default_factory=set)
     """What could be ``unseen``, and is back."""
+    not_awaited: set[str] = field(default_factory=set)
+    """The guest's further units, which a later reading may take for services that a boot must bring back."""
 
     @property
     def back(self) -> set[int | str]:
@@ -68,6 +70,9 @@ class Comparison:
                 self.newer.add(name)
             else:
                 self.stopped.add(name)
+        self.not_awaited.update(offer.unsure_units)
+        if not of_copy:  # our restart also starts what had ended, or had been stopped
+            self.not_awaited.update(name for name in active - offer.units if units[name].starts is Starts.AT_BOOT)
         self.optional.update(offer.unsure_units & active)
         self.unseen.update(offer.unsure_units - active)
         if offer.containers:

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, fields, replace
 from itertools import product
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from pytest_pveha.base.errors import AuthRefused, SiteError
 from pytest_pveha.base.passes import once_per_pass
@@ -162,16 +162,29 @@ def read_offer(observer: Observer, sid: str, node: str) -> Offer:
     return Offer(probed, declared=True, probed=probed)
 
 
+class RunningServices(NamedTuple):
+    not_enabled: frozenset[str] = frozenset()
+    """Those that nothing starts at boot."""
+    enabled: frozenset[str] = frozenset()
+    """The services and named containers that a boot must bring back, without timers, sockets and helpers."""
+
+
 def read_not_enabled(site: Site, sid: str, node: str) -> frozenset[str]:
     """Return the running services of a guest that nothing starts at boot; none if it can't tell us now."""
-    return once_per_pass((site.nodes, read_not_enabled, sid, node), lambda: _not_enabled(site, sid, node))
+    return read_services(site, sid, node).not_enabled
 
 
-def _not_enabled(site: Site, sid: str, node: str) -> frozenset[str]:
+def read_services(site: Site, sid: str, node: str) -> RunningServices:
+    """Return the running services of a guest; none if it can't tell us now."""
+    return once_per_pass((site.nodes, read_services, sid, node), lambda: _running_services(site, sid, node))
+
+
+def _running_services(site: Site, sid: str, node: str) -> RunningServices:
     inside = site.inside(sid, node)
     with suppress(SiteError):  # the run asks again before the stop
         if inside.is_windows():
-            return _told_by(site, inside, frozenset()).would_stay_down
+            offer = _told_by(site, inside, frozenset())
+            return RunningServices(offer.would_stay_down, offer.units - offer.not_enabled)
         deadline = site.clock.deadline
         processes = read_processes(inside, deadline(GUEST_TIMEOUT))
         units: dict[str, Unit] = {}
@@ -182,8 +195,15 @@ def _not_enabled(site: Site, sid: str, node: str) -> frozenset[str]:
         if units and SESSION in owners.values():
             listening = with_tables(inside, deadline(GUEST_TIMEOUT), owners)
         offer = _with_programs(offer_of(listening, units, frozenset()), processes, units)
-        return _with_containers(offer, site, inside, units, processes).would_stay_down
-    return frozenset()
+        offer = _with_containers(offer, site, inside, units, processes)
+        return RunningServices(offer.would_stay_down, enabled_services(offer, units))
+    return RunningServices()
+
+
+def enabled_services(offer: Offer, units: Mapping[str, Unit]) -> frozenset[str]:
+    """Return the services and named containers of a Linux guest's offer that each boot starts."""
+    services = {name for name in offer.units if name.endswith(".service") and not units[name].is_helper}
+    return offer.named_containers.union(services) - offer.not_enabled
 
 
 def running_containers(units: Iterable[Unit]) -> int:

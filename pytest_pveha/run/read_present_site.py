@@ -17,7 +17,7 @@ from pytest_pveha.logbook.kinds import RecoveryTimes, TakeoverTurn
 from pytest_pveha.observe.condition import ask, wait_until
 from pytest_pveha.observe.ha import nobody_moves
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.offers import read_not_enabled
+from pytest_pveha.observe.offers import read_services
 from pytest_pveha.observe.site_facts.backups import newest_backups
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.guest_systems import guest_systems
@@ -93,7 +93,7 @@ def read_site(
 
     Args:
         asks_agents: whether to find the VMs without a guest agent.
-        reads_services: whether to ask the other guests for services that aren't enabled. That runs programs in each.
+        reads_services: whether to ask the other guests for their services. That runs programs in each.
     """
     members = site.cluster.membership()
     observer = unrecorded_observer(site)
@@ -248,13 +248,14 @@ def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool, ask
 
 
 def _with_services(site: Site, guests: dict[str, HaGuest]) -> dict[str, HaGuest]:
-    """Return the guests, each with the services that run in it without being enabled."""
+    """Return the guests, each with the services that run in it."""
 
     def read(sid: str) -> HaGuest:
         guest = guests[sid]
         if not guest.has_agent or guest.outlook is None or guest.node not in site.nodes:
             return guest
-        return replace(guest, not_enabled=tuple(sorted(read_not_enabled(site, sid, guest.node))))
+        services = read_services(site, sid, guest.node)
+        return replace(guest, not_enabled=tuple(sorted(services.not_enabled)), enabled=tuple(sorted(services.enabled)))
 
     return in_parallel(list(guests), read)
 

@@ -361,6 +361,7 @@ BOOT_UNTIMED: Final = _lacking(Lack.BOOT, "boot-untimed", "Its boot was never ti
 BOOT_CHANGED: Final = _lacking(
     Lack.BOOT, "boot-changed", "Its boot was timed before a change of its {settings:listed}."
 )
+NEW_SERVICES: Final = _lacking(Lack.BOOT, "new-services", "Its boot was timed without {services:listed}.")
 BOOT_ELSEWHERE: Final = _lacking(
     Lack.BOOT, "boot-elsewhere", "Its boot was timed on storage {storage}, which isn't the one that it boots from."
 )

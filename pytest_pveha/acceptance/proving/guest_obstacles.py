@@ -24,6 +24,7 @@ from pytest_pveha.terms.production import GUEST_TRIALS, NETWORK_TRIALS, never_cr
 from pytest_pveha.terms.verdicts import Outcome
 
 _BACK_UP: Final = "Only a backup with its present hardware can time its boot. Apply pending changes, and back it up."
+_BACK_UP_SERVICES: Final = "Only a backup with its present services can time its boot. Back it up first."
 _OFFERED_RESTART: Final = "the restart that `pveha plan --preset acceptance --consent` offers if it is safe"
 _OR_RESTART: Final = f"Or allow {_OFFERED_RESTART}."
 _TRIALS: Final = {"network": NETWORK_TRIALS, "hardware": GUEST_TRIALS}
@@ -135,10 +136,13 @@ class BootTiming:
     def of_untimed(self, gap: ProofGap) -> ProofGap:
         """Return the gap of a guest whose boot must be timed, or the obstacle if no run can do that."""
         obstacle = self._obstacle()
+        if obstacle is None and gap.code is gaps.NEW_SERVICES:
+            may_be_restored = self.is_by_restore or not self.is_by_node_test
+            return replace(gap, remedy=_BACK_UP_SERVICES if may_be_restored else "")
         if obstacle is None:
             needs_backup = self.is_by_restore and self._may_need_a_backup
             return replace(gap, lacks=Lack.BOOT, remedy=_BACK_UP if needs_backup else "")
-        if gap.code is gaps.SETBACK_SINCE_BOOT:
+        if gap.code in (gaps.SETBACK_SINCE_BOOT, gaps.NEW_SERVICES):
             return replace(obstacle, why=words.joined(gap.why, obstacle.why))
         return obstacle
 

@@ -14,6 +14,7 @@ from pytest_pveha.acceptance.counting.expiry import OF_A_FORECAST
 from pytest_pveha.acceptance.counting.forecasts import GuestAnswer
 from pytest_pveha.acceptance.known_boots import timed_in
 from pytest_pveha.acceptance.model import Proof, Requirement
+from pytest_pveha.acceptance.new_services import new_services
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import Lack, ProofGap
 from pytest_pveha.acceptance.proving.guest_needs import crowded, lacks_something, starts_too_early
@@ -205,6 +206,8 @@ class Guest:
             return gaps.BOOT_ELSEWHERE(storage=boot_storage(self.boot_timed_in.entry.times.boots[self.sid].settings))
         if self.changed_since_boot:
             return gaps.BOOT_CHANGED(settings=self.changed_since_boot)
+        if self.new_services:
+            return gaps.NEW_SERVICES(services=self.new_services)
         if untried := self.site.untried(forecast):
             return gaps.NEW_NEEDS(needs=untried)
         if changed := self.site.changed_hardware(self.sid, forecast.outlook.settings):
@@ -293,9 +296,15 @@ class Guest:
             return []
         return self.site.changed_hardware(self.sid, self.boot_timed_in.entry.times.boots[self.sid].settings)
 
+    @cached_property
+    def new_services(self) -> list[str]:
+        return new_services(self.site, self.sid)
+
     @property
     def is_boot_outdated(self) -> bool:
-        """Whether its boot was timed with other hardware, or too long ago."""
+        """Whether its boot was timed with other hardware, with fewer services, or too long ago."""
+        if self.new_services:
+            return True
         return bool(self.changed_since_boot or (self.boot_timed_in and self.site.why_old(self.boot_timed_in)))
 
     @cached_property

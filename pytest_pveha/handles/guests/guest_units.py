@@ -53,6 +53,8 @@ class Unit:
     restarts: int = 0
     ports: frozenset[int] = frozenset()
     """The TCP ports of a socket unit."""
+    is_helper: bool = False
+    """Whether it is transient, or only runs for another unit, which may be a job."""
 
 
 class WindowsServices(NamedTuple):
@@ -144,7 +146,17 @@ def _described(name: str, state: State, block: str, of_jobs: Collection[str]) ->
         was_started_by_hand = starts is Starts.BY_HAND and values.get("UnitFileState") == "disabled"
         starts = Starts.UNSURE if was_started_by_hand else Starts.ON_DEMAND
     process = values.get("ExecMainStartTimestampMonotonic", "")
-    return Unit(name, state, starts, is_enabled, process, restarts, frozenset(map(int, _STREAM.findall(block))))
+    ports = frozenset(map(int, _STREAM.findall(block)))
+    return Unit(name, state, starts, is_enabled, process, restarts, ports, _is_helper(values))
+
+
+def _is_helper(values: Mapping[str, str]) -> bool:
+    if values.get("Transient") == "yes":
+        return True
+    if values.get("UnitFileState") in ("enabled", "enabled-runtime"):
+        return False
+    wanted_by = " ".join(values.get(key, "") for key in _WANTED_BY).split()
+    return not any(name.endswith(".target") for name in wanted_by)
 
 
 def _starts(name: str, values: Mapping[str, str], of_jobs: Collection[str], *, is_enabled: bool) -> Starts:

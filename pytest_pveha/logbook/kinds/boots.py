@@ -45,6 +45,8 @@ class Services(Shape):
     """Those of ``stopped`` and ``closed`` that somebody had started by hand, and that nothing starts at boot."""
     started_anyway: Omitted[Sequence[str]] = ()
     """The ports and containers that seemed started by hand, and that a copy's boot has started, as cron may."""
+    not_awaited: Omitted[Sequence[str]] = ()
+    """The further units that it had, and that a healthy guest may or may not run."""
 
     @property
     def missing(self) -> list[str]:

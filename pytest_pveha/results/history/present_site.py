@@ -78,6 +78,8 @@ class HaGuest:
     """The bytes that its restored copy could have now; 0 if they weren't read."""
     not_enabled: tuple[str, ...] = ()
     """The services that run in it, and that its next boot wouldn't start."""
+    enabled: tuple[str, ...] = ()
+    """The services that run in it, and that a boot must bring back."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,7 +145,8 @@ class PresentSite:
         guests = {}
         for sid, row in (data["guests"] or {}).items():
             outlook = row["outlook"] and GuestOutlook.from_json(row["outlook"])
-            guests[sid] = HaGuest(**{**row, "outlook": outlook, "not_enabled": tuple(row.get("not_enabled", ()))})
+            services = {key: tuple(row.get(key, ())) for key in ("not_enabled", "enabled")}
+            guests[sid] = HaGuest(**{**row, "outlook": outlook, **services})
         return cls(
             nodes=frozenset(data["nodes"]),
             pve={**data["pve"]},

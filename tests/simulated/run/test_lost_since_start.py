@@ -51,6 +51,12 @@ def test_a_guest_whose_disks_are_listed_restarts(tmp_path: Path, defects: list[s
     assert (seen.outlook.restarts, seen.outlook.why, seen.not_enabled) == (True, "", ())
 
 
+@pytest.mark.parametrize(("starts", "more"), [("yes", ("worker.service",)), ("by hand", ()), ("on demand", ())])
+def test_a_look_finds_the_enabled_services(tmp_path: Path, starts: str, more: tuple[str, ...]) -> None:
+    site = Moving(tmp_path, guest(ha=True, services=[{"port": 0, "starts": starts}]))
+    assert as_seen_now(site).enabled == ("nginx.service", "ssh.service", *more)
+
+
 def test_a_look_finds_the_services_that_are_not_enabled(tmp_path: Path) -> None:
     site = Moving(tmp_path, guest(ha=True, services=[{"port": 0, "starts": "by hand"}]))
     assert as_seen_now(site).not_enabled == ("worker.service",)
