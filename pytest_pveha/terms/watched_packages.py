@@ -46,7 +46,7 @@ NICS = "NICs"
 CEPH_DAEMONS = "Ceph daemons"
 """Parts of a node's software: the names of its physical NICs, and the versions that its mons and OSDs run."""
 ALL_LINKS: Final = "network cards"
-"""The key that stored runs may have instead of ``NICS``. It lists VNets and bridges too."""
+"""A second key for ``NICS`` in stored records. Without that key beside it, it may have VNets and bridges too."""
 NIC_NAME: Final = re.compile(r"(?:en[ospP]|ib[ops]?|eth|nic)\d+(?:[a-z]{1,2}\d+)*|enx[0-9a-f]{12}")
 """The names that the kernel, udev (systemd.net-naming-scheme(7)) and Proxmox's pinning give to a NIC."""
 

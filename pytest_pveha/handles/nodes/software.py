@@ -21,7 +21,7 @@ from pytest_pveha.handles.shell_reading import Reading, printed, succeeds, whate
 from pytest_pveha.handles.wire import redaction
 from pytest_pveha.terms.packages import Program
 from pytest_pveha.terms.versions import version_numbers
-from pytest_pveha.terms.watched_packages import NIC_NAME, NICS, PACKAGES
+from pytest_pveha.terms.watched_packages import ALL_LINKS, NIC_NAME, NICS, PACKAGES
 
 _WEEK: Final = 7 * 86400
 _MOST_LINES: Final = 500
@@ -80,6 +80,7 @@ def read(node: Node, deadline: Deadline | None = None) -> dict[str, Any]:
     with suppress(ProtocolError, ValueError):
         links = some_rows(json.loads(replies.of(_LINKS)), f"node {node.name}: its links")
         versions[NICS] = " ".join(sorted(link.word("ifname") for link in links if _is_nic(link)))
+        versions[ALL_LINKS] = versions[NICS]
     with suppress(ProtocolError):
         processor = replies.of(_PROCESSORS).partition("\n")[0].partition(":")[2]
         controllers = " ".join(sorted(set(_CONTROLLER.findall(replies.of(_DEVICES)))))
