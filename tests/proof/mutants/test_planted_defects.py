@@ -9,6 +9,7 @@ import pytest
 
 from pytest_pveha.base.clock import SECOND
 from pytest_pveha.faults.safety.objections.codes import CAUSES
+from pytest_pveha.results.report.result_texts import for_a_test
 from pytest_pveha.sim.defects import DEFECTS
 from pytest_pveha.sim.defects.definition import Catch
 from pytest_pveha.terms.verdicts import worst
@@ -188,7 +189,7 @@ def assert_said_everywhere(outcome: Outcome, test: dict[str, Any]) -> None:
         return
     (failure,) = failures
     assert f"{test['verdict']}: {test['reason']}"[:300] in str(failure.get("message"))  # pytest cuts long ones
-    assert f"\n  {properties['pveha.result'].upper()} " in outcome.output
+    assert f"\n  {for_a_test(properties['pveha.result']).upper()} " in outcome.output
 
 
 def assert_left_whole(outcome: Outcome, here: Place, spoilt: str = "") -> None:
