@@ -1,6 +1,6 @@
 """A job runs ``pveha acceptance`` after ``pveha run --if-due``. That writes no record which would say nothing new.
 
-Released job files type the same words as a person. So the job's run leaves a mark for the command that follows it.
+A job types the same words as a person. So the job's run leaves a mark for the command that follows it.
 """
 
 import json

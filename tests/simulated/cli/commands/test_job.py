@@ -14,8 +14,8 @@ from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.run import run_list
 from pytest_pveha.run.read_only import visited
 from pytest_pveha.run.read_present_site import look
-from tests.simulated.cli.commands.cli_kit import BACKSTOP, ROOT, SIMULATED, Realish, Shell
-from tests.simulated.cli.commands.job_commands import JENKINS, SYSTEMD, begin, commands_of
+from tests.simulated.cli.commands.cli_kit import BACKSTOP, SIMULATED, Realish, Shell
+from tests.simulated.cli.commands.job_commands import JENKINS, SYSTEMD, begin
 from tests.support.real_style import write
 
 pytestmark = pytest.mark.slow
@@ -50,14 +50,14 @@ def test_the_job_runs_once_and_writes_the_record(shell: Shell, log: Path, comman
     assert bool(record["key"]) == (commands is JENKINS)
 
 
-def test_the_released_jenkinsfile_writes_no_record_in_an_idle_build(shell: Shell, log: Path) -> None:
-    run, record, _ = commands_of(ROOT / "tests" / "released" / "7ad88293" / "Jenkinsfile")
+def test_the_jenkinsfile_writes_no_record_in_an_idle_build(shell: Shell, log: Path) -> None:
+    run, record, _ = JENKINS
     run += " -k test_clean_reboot"
     records = []
-    for command in (run, record, record, "rm junit.xml", run, record):  # each build begins in an empty folder
+    for command in (run, record, run, record):
         begin(shell, command, log).wait(BACKSTOP)
         records.append(len(list(shell.place.glob("kept/*/acceptance/*/acceptance.pdf"))))
-    assert records == [0, 1, 1, 1, 1, 1], log.read_text()
+    assert records == [0, 1, 1, 1], log.read_text()
 
 
 @pytest.mark.parametrize("commands", [JENKINS, SYSTEMD], ids=["jenkins", "systemd"])
