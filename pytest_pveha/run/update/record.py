@@ -131,9 +131,11 @@ def _left_in_force(folder: Path, lines: list[Line]) -> TakenOver | None:
 
     That is the node which hasn't passed its checks since the update, or else one whose guests are still away.
     """
-    # changes that somebody has accepted for an unproven node are still in force
+    # changes that somebody has accepted for an unproven node are still in force, but such a guest stays where it is
     accepted = {line.seq for line, change in of_kind(lines, ChangeLine) if change.state == ChangeLine.ACCEPTED}
     in_force = left_in(line for line in lines if line.seq not in accepted)
+    still_open = left_in(lines)
+    in_force = [change for change in in_force if not isinstance(change, Moved) or change in still_open]
     node = next((change.node for change in in_force if isinstance(change, Unproven)), "")
     if not node:
         node = _emptied_node(lines)
