@@ -7,6 +7,7 @@ from pathlib import Path
 from pytest_pveha.acceptance.attestation import completeness
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.next_runs import NextCommands, steps
+from pytest_pveha.acceptance.owners_answer import owners_answer
 from pytest_pveha.acceptance.status import status_after
 from pytest_pveha.acceptance.unsealed_run import open_run
 from pytest_pveha.acceptance.what_counts import Evidence
@@ -14,6 +15,7 @@ from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.results.history.present_site import PresentSite
+from pytest_pveha.results.report.owners_question import Answer
 from pytest_pveha.terms.completeness import Completeness, NextStep
 from pytest_pveha.terms.repairs import Repair
 
@@ -37,9 +39,17 @@ def after_run(
     folder: Path, inventory: InventoryFile, present: PresentSite | None = None, signing_key: Path | None = None
 ) -> Completeness:
     """Return how far the site has come with the run in that folder, which needs a verdict, but no seal yet."""
+    return with_answer_after_run(folder, inventory, present, signing_key)[0]
+
+
+def with_answer_after_run(
+    folder: Path, inventory: InventoryFile, present: PresentSite | None, signing_key: Path | None
+) -> tuple[Completeness, Answer | None]:
+    """Return the same, and the answer that a record gives the owner."""
     status = status_after(folder, inventory, present, LiveClock().utc())
     commands = NextCommands(inventory, folder.parents[1], signing_key)
-    return replace(completeness(status), steps=tuple(steps(status, commands, status.evidence.present.repairs)))
+    next_steps = tuple(steps(status, commands, status.evidence.present.repairs))
+    return replace(completeness(status), steps=next_steps), owners_answer(status)
 
 
 def _no_runs(site: Evidence, commands: NextCommands) -> EvidenceError:

@@ -35,17 +35,17 @@ _SLOW_PHASES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class SlowGuest:
-    name: str
-    seconds: int
+    name: str = ""
+    seconds: int = 0
     """The upper bound of its forecast."""
-    rto: float | None
+    rto: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
     """Whole sentences. The names of the fields are its keys in acceptance.json."""
 
-    lead: str
+    lead: str = ""
     basis: str = ""
     """What was measured and what is calculated, or why a guest stayed down."""
     limits: str = ""

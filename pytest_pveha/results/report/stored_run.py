@@ -7,6 +7,7 @@ from typing import Any
 from pytest_pveha.judge.recovery import GuestRecovery, recoveries_of
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.logbook.json_models import Shape, model
+from pytest_pveha.results.report.owners_question import Answer
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Completeness, NextStep
 
@@ -100,6 +101,8 @@ class Environment(Shape):
     """None if the run stored no steps, as when it was interrupted."""
     record: str = ""
     """The page of the acceptance record that follows the run, as a path from the run's folder."""
+    answer: Answer | None = None
+    """That record's answer for the owner."""
     nights_left: int = 0
     """How many more nights the acceptance takes, if the run got ahead and then ran out of time. Jenkins reads it."""
     rendered_again: str = ""

@@ -228,6 +228,8 @@ def _answer(run: StoredRun, names: GuestNames) -> Answer | None:
     verdict = run.verdict
     if verdict.is_watched or (verdict.is_steered and not run.environment.record) or verdict.verdict == "dirty":
         return None
+    if run.environment.answer and run.environment.answer.lead:
+        return run.environment.answer
     if run.completeness is None and not any(test.phases for test in verdict.tests):  # it has broken nothing
         return None
     return answer(

@@ -17,9 +17,9 @@ from tests.support.one_run import add_to_consent, grant
 
 pytestmark = [pytest.mark.proof, pytest.mark.xdist_group("interruptions")]
 
-KEPT = "17,1,8"
+KEPT = "17,1,8,102,103"
 """Each of these has found a bug."""
-OTHERS = range(100, 112)
+OTHERS = (100, 101, *range(104, 112))
 
 
 class Sites(ExitStack):

@@ -148,6 +148,13 @@ def test_a_run_and_its_record_share_one_look_at_the_site(lab: Lab, monkeypatch: 
     assert (of_run, of_run.is_complete) == (of_record, False)
 
 
+def test_a_runs_page_has_the_answer_of_its_record(lab: Lab) -> None:
+    acceptance(lab)
+    _, verdict, environment = last_run(lab, answer={"lead": "By today's look, they need longer.", "within": 500})
+    answer = summarise(StoredRun.read(verdict, environment)).answer
+    assert (answer.lead, answer.within) == ("By today's look, they need longer.", 500)
+
+
 def test_a_runs_page_has_the_next_step_of_its_record(lab: Lab) -> None:
     def steps() -> tuple[NextStep, ...]:
         _, verdict, environment = last_run(lab, record=link_from_run("last"))
