@@ -155,6 +155,8 @@ class Owner:
 
     def reused_number(self) -> None:
         """A new VM gets a number that an older consent has. Its node must not be tested."""
+        if "guest_joins_ha" in self.in_force:  # a tested guest migrates without being named (contributing/planning.md)
+            return
         inventory = self.inventory
         lines = {"cluster": inventory["cluster"]["name"], "bystanders": [WITHOUT_HA], "clean_stops": ["ct:102"]}
         since = {"not_before": self.site.call(_utc)}
