@@ -5,10 +5,11 @@ Source: proc_pid_stat(5) and cgroups(7). We read /proc, because BusyBox's ``ps``
 
 import re
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from pytest_pveha.base.clock import Deadline
-from pytest_pveha.handles.guests.agent import Inside
+from pytest_pveha.handles.guests.agent import CannotRun, Inside
 from pytest_pveha.handles.guests.guest_sockets import OF_A_SESSION, ports_by_cgroup
 from pytest_pveha.handles.guests.guest_system import run_program
 
@@ -65,8 +66,9 @@ class Processes(NamedTuple):
 
 def read_processes(inside: Inside, deadline: Deadline) -> Processes:
     """Read the guest's processes and their sockets with one command."""
-    # the exit code is 2 if a process has just ended
-    listing = run_program(inside, deadline, "/bin/sh", "-c", _SCRIPT).out
+    listing = ""
+    with suppress(CannotRun):  # without a shell nobody logs in, and its ports and units can still be read
+        listing = run_program(inside, deadline, "/bin/sh", "-c", _SCRIPT).out  # it exits with 2 if a process has ended
     processes = {}
     for pid, name, state, parent, started in _STAT.findall(listing):
         processes[pid] = _Process(name, state, parent, int(started))
