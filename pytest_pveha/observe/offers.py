@@ -220,10 +220,15 @@ def _told_by(site: Site, inside: Inside, probed: frozenset[int]) -> Offer:
         listening = windows_sockets(inside, deadline(GUEST_TIMEOUT), owners)
         # Windows itself opens and closes many UDP ports
         automatic = {name for name, unit in units.items() if unit.is_enabled}
-        kept = frozenset(one for one in listening.sockets if one.protocol == TCP or one.owner in automatic)
-        # and a desktop's programs talk to each other on fixed ports
-        kept = frozenset(one for one in kept if one.owner != SESSION or one.is_reachable or one.port in probed)
-        return offer_of(Listening(kept, listening.dynamic), units, probed)
+        sockets = set()
+        for socket in listening.sockets:
+            if socket.protocol != TCP and socket.owner not in automatic:
+                continue
+            # and a desktop's programs talk to each other on fixed ports
+            if socket.owner == SESSION and not socket.is_reachable and socket.port not in probed:
+                continue
+            sockets.add(socket)
+        return offer_of(Listening(frozenset(sockets), listening.dynamic), units, probed)
 
     processes = read_processes(inside, deadline(GUEST_TIMEOUT))
     owners = socket_owners(inside, deadline(GUEST_TIMEOUT), processes.sockets)

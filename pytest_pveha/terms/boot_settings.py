@@ -50,7 +50,7 @@ def _storages_by_disk(settings: Mapping[str, str]) -> dict[str, str]:
 
 
 def _had_a_disk_elsewhere(then: Mapping[str, str], now: Mapping[str, str]) -> bool:
-    """Return whether one of today's disks was on another storage. A new disk matters unless it joins the boot disk."""
+    """Return whether a disk has moved to another storage. A new disk counts, unless it is on the boot storage."""
     if DISK_STORAGES not in then:
         return False
     is_copy = BOOT_STORAGE in then  # all its disks are on that storage, whatever the backup names

@@ -29,7 +29,7 @@ def add(seconds: float) -> None:
 
 
 def add_process(pid: int) -> None:
-    """Charge the running test for what that process has used so far, unless it is our child."""
+    """Add that process's CPU time to the running test. Our own children are counted already."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     if int(fields[1]) != os.getpid():
         add(sum(map(int, fields[_STAT_TIMES])) / os.sysconf("SC_CLK_TCK"))

@@ -36,7 +36,7 @@ def restorable(site: Evidence) -> list[str]:
 
 
 def why_not_restored(site: Evidence, sid: str, guest: HaGuest) -> ProofGap | None:
-    """Return why no run can restore the guest and time its copy's boot; None if one can."""
+    """Return why a restored copy can't be used to time the guest's boot; None if it can."""
     backup = site.inventory.model.backup
     entry = site.inventory.model.guest(sid)
     if backup is None or backup.restore is None:

@@ -280,7 +280,7 @@ class Note(LineData):
     requested: Omitted[Sequence[str] | None] = None
     """HA services that were asked to start, stop or disable."""
     repaired: Omitted[bool] = False
-    """Whether the run put this right itself. The verdict lists it."""
+    """Whether the run repaired this itself. The verdict lists such repairs."""
     postponed: Omitted[bool] = False
     """Whether the time or the state of the site kept the test from its turn."""
     not_emptied: Omitted[str] = ""
