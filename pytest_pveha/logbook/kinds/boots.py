@@ -21,6 +21,8 @@ class Services(Shape):
     """The systemd units that have failed, and had worked before."""
     declared: Omitted[bool] = False
     """Whether we expected only the ports of its probes, because we couldn't look into it."""
+    from_network: Omitted[bool] = False
+    """Whether we expected the TCP ports that it offers to the network, because we couldn't look into it."""
     moved: Omitted[Sequence[int]] = ()
     """The expected ports that stayed closed while it lacked a floating address. Another machine may have both."""
     failed_again: Omitted[Sequence[str]] = ()
