@@ -1,7 +1,6 @@
 """Find the guests that a failover cuts off, because they use a bridge that doesn't lead out of their node."""
 
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from functools import cached_property
 
 from pytest_pveha.base.errors import SiteError
@@ -25,16 +24,15 @@ class PrivateBridges:
         self._recovered = recovered
 
     def why_cut_off(self, sid: str) -> str | None:
-        """Return what the guest may no longer reach after a failover, as a clause with its remedy.
-
-        A fact that can't be read counts against no guest.
-        """
+        """Return what the guest may no longer reach after a failover, or why we can't tell, as a clause."""
         if sid not in self._recovered:
             return None
-        with suppress(SiteError):
+        try:
             for link in sorted(self._links(sid)):
                 if link.bridge in self._private and (why := self._parted(sid, link) or self._without_node(sid, link)):
                     return why
+        except SiteError as error:
+            return f"we couldn't read whether its bridges lead out of {self._lost} ({error})"
         return None
 
     def _parted(self, sid: str, link: NicLink) -> str | None:

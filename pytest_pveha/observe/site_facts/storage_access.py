@@ -5,7 +5,6 @@ Each start of a guest checks the connection to its storages by the server's conf
 """
 
 from collections.abc import Iterable
-from contextlib import suppress
 from functools import cached_property
 from itertools import product
 
@@ -21,7 +20,7 @@ _FILE_SERVERS = frozenset({NFS, "cifs"})
 
 
 class StorageAccess:
-    """What the other nodes need of the guests of ``lost``. A fact that can't be read counts against no guest."""
+    """What the other nodes need of the guests of ``lost``."""
 
     def __init__(self, state: ClusterState, lost: str) -> None:
         self._state = state
@@ -29,7 +28,7 @@ class StorageAccess:
         self._causes: dict[tuple[str, str], str | None] = {}
 
     def why_lost(self, sid: str, nodes: Iterable[str]) -> str | None:
-        """Return why one of these nodes may not reach a storage of the guest, as a clause with its remedy."""
+        """Return why one of these nodes may not reach a storage of the guest, or why we can't tell, as a clause."""
         for node, storage in product(nodes, self._shares_of(sid)):
             if (node, storage) not in self._causes:
                 self._causes[node, storage] = self._cause(node, storage)
@@ -48,20 +47,21 @@ class StorageAccess:
         if not host or name not in self._state.site.nodes.names:
             return None
         node = self._state.site.nodes[name]
-        with suppress(SiteError):
+        try:
             if guests := self._name_servers(node, host):
                 return (
                     f"{name} can look up {host}, the server of storage {storage}, only at {listed(guests)}, which "
                     f"would fail with {self._lost}; put that name into /etc/hosts on each node, or give the nodes a "
                     "name server elsewhere"
                 )
-        with suppress(SiteError):
             if guests := self._gateway(node, host):
                 return (
                     f"{name} reaches {host}, the server of storage {storage}, through {listed(guests)}, which would "
                     f"fail with {self._lost}; give each node an address in the server's network, or a gateway outside "
                     "of the cluster"
                 )
+        except SiteError as error:
+            return f"we couldn't read how {name} reaches {host}, the server of storage {storage} ({error})"
         return None
 
     def _name_servers(self, node: Node, host: str) -> list[str]:

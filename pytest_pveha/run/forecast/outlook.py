@@ -59,12 +59,15 @@ def outlook(
             # a restore of its backup can't show how long such a guest takes to start
             differs_from_copy = settings is not None and any(map(settings.get, _NOT_IN_A_COPY))
             hosts = _hosts(state, guest.sid, node)
+            why = guest.why or access.why_lost(guest.sid, guest.nodes) or bridges.why_cut_off(guest.sid) or ""
+            if not why and hardware is None:
+                why = "we couldn't read its configuration"
             guests[guest.sid] = replace(
                 guest.outlook,
                 name=guest.name,
                 ha=True,
                 restarts=guest.starts is not None,
-                why=guest.why or access.why_lost(guest.sid, guest.nodes) or bridges.why_cut_off(guest.sid) or "",
+                why=why,
                 nodes=guest.nodes,
                 waits=waits.get(guest.sid, 0.0),
                 has_nic=hardware is None or bool(hardware.networks),

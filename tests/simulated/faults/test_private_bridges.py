@@ -2,7 +2,9 @@
 
 import pytest
 
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.base.passes import one_pass
+from pytest_pveha.handles.guests import guest_process
 from pytest_pveha.logbook.kinds import RecoveryTimes
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.run.forecast.outlook import outlook
@@ -57,3 +59,13 @@ def test_a_guest_is_in_doubt_if_a_recovery_node_lacks_its_gateway():
     found = doubts(kit)
     assert list(found) == ["vm:101"]
     assert "10.10.0.1" in found["vm:101"]
+
+
+def test_guests_are_in_doubt_if_the_bridges_of_their_node_cannot_be_read(monkeypatch):
+    def unreadable(node):
+        raise ProtocolError("unreadable")
+
+    monkeypatch.setattr(guest_process, "unconnected", unreadable)
+    found = doubts(played(first="bridge=vmbr0", second="bridge=vmbr0"))
+    assert list(found) == BOTH
+    assert "(unreadable)" in found["vm:101"]

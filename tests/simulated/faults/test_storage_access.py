@@ -70,11 +70,22 @@ def test_guests_that_fail_with_the_way_to_their_storage_may_stay_down(monkeypatc
     assert all(guest.restarts for guest in guests.values())
 
 
+def test_an_unreadable_way_to_the_storage_leaves_its_guests_in_doubt(monkeypatch):
+    guests, _ = forecast(monkeypatch, hosts=ProtocolError("unreadable"))
+    assert [(guest.restarts, "(unreadable)" in guest.why) for guest in guests.values()] == [(True, True)] * 3
+
+
+def test_a_guest_with_an_unreadable_configuration_is_in_doubt(monkeypatch):
+    read = ClusterState.hardware
+    monkeypatch.setattr(ClusterState, "hardware", lambda state, sid: None if sid == "vm:102" else read(state, sid))
+    guests, _ = forecast(monkeypatch, name="")
+    assert [sid for sid, guest in guests.items() if guest.why] == ["vm:102"]
+
+
 @pytest.mark.parametrize(
     "given",
     [
         {"hosts": f"10.99.8.8 nas {NAME.upper()}\n"},
-        {"hosts": ProtocolError("unreadable")},
         {"dns": (ON_PVE1, OUTSIDE)},
         {"dns": (ON_PVE1, ON_PVE2)},
         {"dns": ("127.0.0.1", ON_PVE1)},
