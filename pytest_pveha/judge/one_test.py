@@ -18,6 +18,7 @@ from pytest_pveha.judge import (
     trials,
     watched_update,
 )
+from pytest_pveha.judge.cause_and_effect import causes_first, code_of_failure
 from pytest_pveha.judge.caveats import content_checked, content_checks, is_without_agent
 from pytest_pveha.judge.claims import NOT_WATCHED, ClaimVerdict, evaluate
 from pytest_pveha.judge.forecasts import checked, missed
@@ -310,7 +311,7 @@ def _collect_findings(
     findings += _findings_of(other_broken_rules)
 
     findings = _discount_early_end(test, findings, audit_findings)
-    return _without_moot(findings, claims)
+    return causes_first(_without_moot(findings, claims), code_of_failure)
 
 
 def _broken_rules(rule_results: Sequence[ClaimVerdict], audit_findings: Sequence[Finding]) -> list[ClaimVerdict]:

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 from pytest_pveha.judge import display_names
+from pytest_pveha.judge.cause_and_effect import RAN_TWICE, causes_first, code_of_failure, effects
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.terms import words
@@ -16,6 +17,7 @@ from pytest_pveha.terms.verdicts import GATE, WORST_FIRST
 _TEST_GUEST: Final = "a test guest"
 _LOOK_IT_UP: Final = "Read the test's details in the run's report, and the nodes' logs for that time."
 _LONGEST: Final = 300
+_MOST_EFFECTS: Final = 2
 _TEST_ID: Final = re.compile(r"[\w/.:]+\[(others?-\d+|crm-master|all(-\d+)?)\]")
 
 
@@ -48,6 +50,7 @@ class VerdictReason:
     entries: tuple[str, ...]
     """The ids of those tests and steps."""
     sentence: str
+    """What went wrong, and then what that has led to."""
     remedy: str
     details: str = ""
     """What was seen, with ids. It isn't for page one."""
@@ -68,12 +71,16 @@ class _Found(NamedTuple):
 
 
 def causes(tests: Iterable[JudgedTest], names: GuestNames) -> list[VerdictReason]:
-    """Return the causes: the worst verdict first, then the readiness checks, then the most frequent one."""
+    """Return the causes: the worst verdict first, then the readiness checks, then the most frequent one.
+
+    One that leads to another precedes it, whichever test has found it.
+    """
     groups: dict[tuple[str, str, str], list[_Found]] = {}
     for test in tests:
         for finding in _decisive(test):
             groups.setdefault((test.verdict, *words.alike(finding)), []).append(_Found(test, finding))
-    return sorted((_cause(group, names) for group in groups.values()), key=_rank)
+    ranked = sorted((_cause(group, names) for group in groups.values()), key=_rank)
+    return causes_first(ranked, lambda cause: cause.code if cause.verdict == "rejected" else "")
 
 
 def _rank(cause: VerdictReason) -> tuple[int, bool, int]:
@@ -113,14 +120,31 @@ def _cause(group: Sequence[_Found], names: GuestNames) -> VerdictReason:
         words.as_sentence(words.short(worst.details, _LONGEST)),
         f"It also concerns {listed(other_subjects)}." if other_subjects else "",
     )
+    sentence = words.first_sentences(names.sentence(worst.headline), _LONGEST)
     return VerdictReason(
         first.verdict,
         entries=tuple(sorted(dict.fromkeys(test.id for test, _ in group), key=classic_first)),
-        sentence=words.first_sentences(names.sentence(worst.headline), _LONGEST),
-        remedy=names.remedy(worst.remedy),
+        sentence=words.joined(sentence, _effects(worst, same_verdict, names)),
+        remedy=words.joined(names.remedy(worst.remedy), _repair(worst, same_verdict, names)),
         details=words.named(details, names.guests),
         code=worst.code,
     )
+
+
+def _effects(cause: Finding, findings: Sequence[Finding], names: GuestNames) -> str:
+    """Return the sentence about what the cause has led to, above all for production; empty if it has led to nothing."""
+    production_first = sorted(findings, key=lambda finding: finding.subject in names.test_guests)
+    headlines = [effect.headline for effect in effects(cause, production_first)[:_MOST_EFFECTS]]
+    return names.sentence(f"In the same test, {', and '.join(headlines)}") if headlines else ""
+
+
+def _repair(cause: Finding, findings: Sequence[Finding], names: GuestNames) -> str:
+    """Return what to do for production guests that ran twice, because correcting the cause repairs no disk."""
+    ran_twice = {finding.subject for finding in findings if code_of_failure(finding) in RAN_TWICE}
+    guests = sorted(ran_twice.difference(names.test_guests, [""]))
+    if cause.code in RAN_TWICE or not guests:
+        return ""
+    return names.sentence(f"Two instances can damage a disk, so check the file systems of {listed(guests)}")
 
 
 def classic_first(entry: str) -> int:
