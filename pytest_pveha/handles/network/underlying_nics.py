@@ -242,14 +242,15 @@ def source_to(node: Node, address: str, deadline: Deadline | None = None) -> str
 
 
 def gateway_to(node: Node, address: str, deadline: Deadline | None = None) -> str:
-    """Return the router through which the node sends to that address. ProtocolError if the route has none."""
-    return _of_route(node, address, "gateway", deadline)
+    """Return the router through which the node sends to that address. Empty if it needs none."""
+    return _of_route(node, address, "gateway", deadline, is_optional=True)
 
 
-def _of_route(node: Node, address: str, key: str, deadline: Deadline | None) -> str:
+def _of_route(node: Node, address: str, key: str, deadline: Deadline | None, *, is_optional: bool = False) -> str:
     text = node.command(deadline, "ip", "-j", "route", "get", address)
     try:
-        return str(json.loads(text)[0][key])
+        route = dict(json.loads(text)[0])
+        return str(route.get(key, "") if is_optional else route[key])
     except (ValueError, TypeError, LookupError) as error:
         raise ProtocolError(f"node {node.name}: `ip -j route get {address}` printed {text.strip()[:80]!r}") from error
 

@@ -75,7 +75,8 @@ class StorageAccess:
         address = used_servers.one_address(self._state.site.nodes.named(self._state.online), host)
         if not used_servers.is_address(address) or wiring(node).is_in_own_subnet(address):
             return []
-        return self._guests_with_all(node, [gateway_to(node, address)])
+        gateway = gateway_to(node, address)
+        return self._guests_with_all(node, [gateway]) if gateway else []
 
     def _guests_with_all(self, node: Node, addresses: Iterable[str]) -> list[str]:
         """Return the names of the lost guests with these addresses; none unless each address is of such a guest."""
