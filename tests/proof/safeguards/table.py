@@ -1,5 +1,6 @@
 """The table of removals in ``removals.toml``."""
 
+import ast
 import tomllib
 from dataclasses import dataclass
 from pathlib import Path
@@ -25,6 +26,18 @@ class Removal:
         if (count := text.count(self.old)) != 1:
             raise ValueError(f"{self.file} has the old text of {self.name} {count} times; correct removals.toml")
         return text.replace(self.old, self.new)
+
+    def changes_only_functions(self, text: str) -> bool:
+        """Return whether the change of that module's text lies within the bodies of its functions."""
+        return _without_bodies(text) == _without_bodies(self.applied_to(text))
+
+
+def _without_bodies(text: str) -> str:
+    module = ast.parse(text)
+    for node in ast.walk(module):
+        if isinstance(node, ast.FunctionDef):
+            node.body.clear()
+    return ast.dump(module)
 
 
 def removals() -> list[Removal]:

@@ -1,7 +1,6 @@
 """The table of removals fits today's code and tests, and only a failed quick test counts as noticing one."""
 
 import ast
-import os
 import shutil
 from dataclasses import replace
 from functools import cache
@@ -10,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.proof.safeguards import outcomes
+from tests.proof.safeguards import forks, outcomes
 from tests.proof.safeguards.table import ROOT, Removal, removals
 from tests.proof.safeguards.tree import Tree
 from tests.proof.safeguards.trying import try_removals
@@ -45,13 +44,18 @@ def test_the_named_test_exists(removal: Removal) -> None:
 PRODUCT = """\
 def may_break(consent):
     return consent == "given"
+
+BY_DEFAULT = may_break("")
 """
 TESTS = """\
 import pytest
-from product import may_break
+from product import BY_DEFAULT, may_break
 
 def test_refuses():
     assert not may_break("")
+
+def test_refuses_by_default():
+    assert not BY_DEFAULT
 
 def test_allows():
     assert may_break("given")
@@ -71,8 +75,9 @@ def tree(tmp_path: Path, cold: None) -> Tree:
     """A product with one safeguard, and its tests."""
     root = tmp_path / "tree"
     (root / "tests" / "proof" / "safeguards").mkdir(parents=True)
-    shutil.copy(outcomes.__file__, root / "tests" / "proof" / "safeguards")
-    (root / "pytest.ini").write_text("[pytest]\nmarkers = slow\naddopts = -p no:pytest11.testinfra\n")
+    for plugin in (forks, outcomes):
+        shutil.copy(plugin.__file__, root / "tests" / "proof" / "safeguards")
+    (root / "pytest.ini").write_text("[pytest]\nmarkers = slow\naddopts = --disable-plugin-autoload -p timeout\n")
     (root / "product.py").write_text(PRODUCT)
     (root / "test_it.py").write_text(TESTS)
     return Tree(root)
@@ -83,6 +88,8 @@ def tree(tmp_path: Path, cold: None) -> Tree:
     ("changed", "said"),
     [
         ({}, "noticed"),
+        ({"test": "test_it.py::test_refuses_by_default"}, "noticed"),
+        ({"test": "test_it.py::test_missing"}, "These tests don't pass"),
         ({"test": "test_it.py::test_allows"}, "UNNOTICED"),
         ({"new": "unknown_name"}, "BROKEN"),
         ({"new": "True\nimport unknown_module"}, "BROKEN"),
@@ -99,10 +106,13 @@ def test_only_a_quick_test_that_passed_and_now_fails_counts(
 
 
 @pytest.mark.slow
-def test_removals_that_are_tried_side_by_side_dont_see_each_other(
-    tree: Tree, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(os, "process_cpu_count", lambda: 2)
+def test_a_function_loses_its_safeguard_without_a_new_interpreter(tree: Tree, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(Tree, "run")
+    assert try_removals(tree, [REMOVAL])
+
+
+@pytest.mark.slow
+def test_removals_dont_see_each_other(tree: Tree, capsys: pytest.CaptureFixture[str]) -> None:
     harmless = replace(REMOVAL, name="harmless", new='"given" == consent')
     assert not try_removals(tree, [REMOVAL, harmless])
     said = capsys.readouterr().out
