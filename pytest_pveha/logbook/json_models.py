@@ -157,9 +157,9 @@ def _is_default(value: object, default: object) -> bool:
 
 def _plain(value: object) -> object:
     """Return the value as data for JSON: models and findings become objects, and tuples become lists."""
-    if isinstance(value, Shape | Finding):
+    if isinstance(value, (Shape, Finding)):  # a union would be built anew for each value
         return value.to_json()
-    if isinstance(value, list | tuple):
+    if isinstance(value, (list, tuple)):
         return [_plain(item) for item in value]
     if isinstance(value, dict):
         return {key: _plain(item) for key, item in value.items()}

@@ -120,10 +120,10 @@ class Finding:
         def text(key: str) -> str:
             return value if isinstance(value := data.get(key), str) else ""
 
-        level = next((known for known in LEVELS if known == data.get("level")), None)
+        level: Any = data.get("level")
         verdict = text("verdict")
         fields = data.get("fields")
-        if level is None or verdict not in VERDICTS_OF_FINDINGS:
+        if level not in LEVELS or verdict not in VERDICTS_OF_FINDINGS:
             level = "unknown"
             verdict = "inconclusive"
         return cls(

@@ -141,7 +141,7 @@ LONGEST_TRIM: Final = 600.0
 
 def task_type(name: str) -> TaskType:
     """Return what is known about that type. One that isn't in the table explains nothing and hinders nothing."""
-    return TYPES.get(name, TaskType())
+    return TYPES.get(name) or TaskType()
 
 
 def starts_or_moves(name: str) -> bool:

@@ -20,6 +20,8 @@ def clean(data: Any) -> Any:
     """
     if isinstance(data, str):
         return printable(data)
+    if data is None or isinstance(data, (int, float)):  # the test for a mapping is slow
+        return data
     if isinstance(data, Mapping):
         return {clean(key): clean(value) for key, value in data.items()}
     if isinstance(data, (list, tuple)):

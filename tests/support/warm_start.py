@@ -16,6 +16,7 @@ import runpy
 import select
 import signal
 import socket
+import ssl
 import subprocess
 import sys
 import tempfile
@@ -25,7 +26,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from importlib import import_module, metadata
-from inspect import signature
+from inspect import getmodule, signature
 from itertools import dropwhile
 from pathlib import Path
 from typing import Any
@@ -40,6 +41,8 @@ WARM = (
     "pytest_pveha.hooks.activation",
     "pytest_pveha.staging.healing.heal_all",
     "pytest_pveha.handles.drivers",
+    "pytest_pveha.handles.wire.redfish",
+    "pytest_pveha.cli.endpoint_answers",
     "pytest_pveha.sim.site",
     "pytest_html.report",
     "paramiko",
@@ -327,6 +330,10 @@ def main() -> None:
     import_module("pytest_pveha.base.build").build()  # it reads every file of the package
     for plugin in metadata.entry_points(group="pytest11"):
         plugin.load()
+        assert plugin.dist.files  # pytest reads that list, and the shortcuts keep it
+    import_module("pytest_pveha.cli").parser()  # it imports all commands
+    ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # the first one sets OpenSSL up
+    getmodule(main.__code__)  # the first call resolves the path of every module; pytest.exit makes one
     gc.freeze()
     gc.set_threshold(NEW_OBJECTS)
     gc.enable()

@@ -4,11 +4,13 @@ A long one imports its parts from this folder, and ``joined`` puts their text in
 """
 
 import re
+from functools import cache
 from pathlib import Path
 
 _IMPORT_OF_PART = re.compile(rf"^from {__name__}\.(\w+) import (?:\([^)]*\)|.*)\n", re.MULTILINE)
 
 
+@cache
 def text(name: str) -> str:
     """Return the program in that file of this folder."""
     return Path(__file__).with_name(name).read_text(encoding="ascii")

@@ -19,7 +19,7 @@ import stat
 import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from functools import partial
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import NewType
 
@@ -109,9 +109,12 @@ class CommandResult:
     answered_at: Instant
 
 
+_quoted = lru_cache(1024)(shlex.quote)  # watchers repeat their commands
+
+
 def quote(*words: str | int | Path) -> ShellLine:
     """Return the shell command of these words, each quoted. No other code may put a value into a command."""
-    return ShellLine(" ".join(shlex.quote(str(word)) for word in words))
+    return ShellLine(" ".join([_quoted(str(word)) for word in words]))
 
 
 def killed_after(deadline: Deadline | None, late: float = 1.0) -> tuple[str, ...]:

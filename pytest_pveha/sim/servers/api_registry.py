@@ -35,7 +35,7 @@ class ApiError(Exception):
         self.errors = errors
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # not frozen, which is three times as slow to make
 class Call:
     """One request at the node that executes it."""
 

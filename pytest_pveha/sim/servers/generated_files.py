@@ -3,7 +3,6 @@
 import json
 import re
 from collections.abc import Callable
-from functools import partial
 
 from pytest_pveha.sim.servers import mounts
 from pytest_pveha.sim.servers.accounts import FILES as ACCOUNTS
@@ -18,6 +17,7 @@ from pytest_pveha.sim.world.pbs import KEY
 from pytest_pveha.sim.world.traffic import SPEED
 
 _WATCHDOG = "/sys/class/watchdog/watchdog0/"
+_KERNEL_IMAGE = "/boot/vmlinuz-"
 _HUGE_PAGES = "/sys/kernel/mm/hugepages/hugepages"
 _OS_RELEASE = """PRETTY_NAME="Debian GNU/Linux 13 (trixie)"
 NAME="Debian GNU/Linux"
@@ -64,6 +64,10 @@ def _settings(config: dict[str, str]) -> str:
 
 
 def _written(facts: NodeFacts, path: str) -> str | None:
+    if path in _GENERATED:
+        return _GENERATED[path](facts)
+    if path in _FIXED:
+        return _FIXED[path]
     name = facts.node.name
     if match := re.fullmatch(r"/etc/pve/(?:nodes/([^/]+)/|local/)?(qemu-server|lxc)/(\d+)\.conf", path):
         guest = facts.world.guests.get(int(match[3]))
@@ -105,9 +109,8 @@ def _written(facts: NodeFacts, path: str) -> str | None:
         values = {"identity": facts.node.spec.watchdog_identity, "timeout": "10", "state": "active", "nowayout": "0"}
         value = values.get(path.removeprefix(_WATCHDOG))
         return None if value is None else f"{value}\n"
-    files = _always(facts)
-    if path in files:
-        return files[path]()
+    if path.startswith(_KERNEL_IMAGE):
+        return "" if path in _kernel_images(facts) else None
     return "" if path.startswith(_OF_GUESTS) and _is_passed_through(facts, path) else None
 
 
@@ -130,54 +133,13 @@ def _process_status(facts: NodeFacts, pid: int) -> str | None:
     return None
 
 
-def _always(facts: NodeFacts) -> dict[str, Callable[[], str]]:
-    """Return what generates each file that every node has."""
-    name = facts.node.name
-    ask = facts.world.points.ask
-    kernels = ask("kernels", (facts.kernel,), facts.node)
-    ahead = ask("hardware_clock", 0.0, facts.node)
-    return {
-        **{f"/boot/vmlinuz-{kernel}": partial(str, "") for kernel in kernels},
-        **{f"/sys/devices/system/cpu/cpu{number}": partial(str, "") for number in range(CPUS)},
-        **{f"{_HUGE_PAGES}-{size}kB/free_hugepages": partial(str, "0\n") for size in (2048, 1048576)},
-        "/sys/class/rtc/rtc0/since_epoch": lambda: f"{int(facts.now + ahead)}\n",
-        "/proc/sys/kernel/random/boot_id": lambda: f"{facts.node.boot_id}\n",
-        "/proc/uptime": lambda: f"{facts.uptime():.2f} {facts.uptime() * 8:.2f}\n",
-        "/proc/version": lambda: f"Linux version {facts.kernel} {KERNEL_BUILD}\n",
-        "/etc/pve/.members": lambda: _members(facts),
-        "/etc/pve/.clusterlog": lambda: _cluster_log(facts),
-        "/proc/sys/kernel/panic": lambda: f"{facts.node.spec.kernel_panic}\n",
-        "/proc/sys/kernel/sysrq": lambda: "438\n",
-        "/proc/sys/kernel/osrelease": lambda: f"{facts.kernel}\n",
-        "/proc/sys/kernel/hostname": lambda: f"{name}\n",
-        SYSRQ: lambda: "",
-        "/proc/loadavg": lambda: "0.10 0.10 0.10 1/300 2000\n",
-        "/sys/class/dmi/id/bios_version": lambda: "2.19.1\n",
-        "/sys/class/dmi/id/product_name": lambda: "Simulated Server\n",
-        "/proc/cpuinfo": lambda: "model name\t: Simulated Processor\n" * CPUS,
-        "/sys/class/dmi/id/product_uuid": lambda: f"{facts.node.spec.system_uuid}\n",
-        "/sys/class/dmi/id/product_serial": lambda: f"{facts.node.spec.serial}\n",
-        "/etc/fstab": lambda: _FSTAB,
-        "/etc/network/interfaces": lambda: _network(facts),
-        "/etc/resolv.conf": lambda: f"search example.org\nnameserver {ROUTER}\n",
-        "/etc/chrony/chrony.conf": lambda: f"server {ROUTER} iburst\n",
-        "/etc/hostname": lambda: f"{name}\n",
-        "/etc/hosts": lambda: _hosts(facts),
-        "/etc/machine-id": lambda: f"{digest('machine', name)[:32]}\n",
-        "/etc/os-release": lambda: _OS_RELEASE,
-        "/etc/debian_version": lambda: "13.2\n",
-        "/etc/pve/corosync.conf": lambda: _corosync_conf(facts),
-        "/etc/corosync/corosync.conf": lambda: _corosync_conf(facts),
-        "/etc/pve/datacenter.cfg": lambda: _datacenter_cfg(facts),
-        "/etc/pve/replication.cfg": lambda: _replication_cfg(facts),
-        "/etc/pve/jobs.cfg": lambda: "\n".join(f"vzdump: {job}\n\tenabled 1\n" for job in facts.world.backup_jobs),
-        "/etc/pve/vzdump.cron": lambda: _vzdump_cron(facts),
-        "/etc/pve/storage.cfg": lambda: _storage_cfg(facts),
-        "/etc/pve/ha/manager_status": lambda: json.dumps(facts.ha_status["manager_status"], sort_keys=True),
-        "/etc/pve/ha/resources.cfg": lambda: _resources_cfg(facts),
-        "/etc/default/pve-ha-manager": lambda: _ha_manager_default(facts),
-        **{path: partial(str, text) for path, text in ACCOUNTS.items()},
-    }
+def _kernel_images(facts: NodeFacts) -> list[str]:
+    return [f"{_KERNEL_IMAGE}{kernel}" for kernel in facts.world.points.ask("kernels", (facts.kernel,), facts.node)]
+
+
+def _hardware_clock(facts: NodeFacts) -> str:
+    ahead = facts.world.points.ask("hardware_clock", 0.0, facts.node)
+    return f"{int(facts.now + ahead)}\n"
 
 
 def known_at(facts: NodeFacts, node: Node) -> str:
@@ -217,7 +179,8 @@ def names(facts: NodeFacts, path: str) -> list[str]:
     if path == _JOURNAL_IN_MEMORY:
         return [] if facts.world.points.ask("journal_on_disk", True, facts.node) else [f"{facts.node.nodeid:032x}"]
     within = path.rstrip("/") + "/"
-    there = (*_always(facts), *_FOLDERS, *(f"/etc/pve/nodes/{name}" for name in facts.world.nodes))
+    of_nodes = [f"/etc/pve/nodes/{name}" for name in facts.world.nodes]
+    there = (*_kernel_images(facts), *_FIXED, *_GENERATED, *_FOLDERS, *of_nodes)
     return sorted({name.removeprefix(within).partition("/")[0] for name in there if name.startswith(within)} - {""})
 
 
@@ -337,3 +300,51 @@ def _resources_cfg(facts: NodeFacts) -> str:
         f"{resource['type']}: {resource['sid'].partition(':')[2]}\n\tstate {resource['state']}\n"
         for resource in facts.ha_resources
     )
+
+
+_FIXED: dict[str, str] = {
+    **{f"/sys/devices/system/cpu/cpu{number}": "" for number in range(CPUS)},
+    **{f"{_HUGE_PAGES}-{size}kB/free_hugepages": "0\n" for size in (2048, 1048576)},
+    "/proc/sys/kernel/sysrq": "438\n",
+    SYSRQ: "",
+    "/proc/loadavg": "0.10 0.10 0.10 1/300 2000\n",
+    "/sys/class/dmi/id/bios_version": "2.19.1\n",
+    "/sys/class/dmi/id/product_name": "Simulated Server\n",
+    "/proc/cpuinfo": "model name\t: Simulated Processor\n" * CPUS,
+    "/etc/fstab": _FSTAB,
+    "/etc/resolv.conf": f"search example.org\nnameserver {ROUTER}\n",
+    "/etc/chrony/chrony.conf": f"server {ROUTER} iburst\n",
+    "/etc/os-release": _OS_RELEASE,
+    "/etc/debian_version": "13.2\n",
+    **ACCOUNTS,
+}
+"""The files that are the same on every node, at any time."""
+
+_GENERATED: dict[str, Callable[[NodeFacts], str]] = {
+    "/sys/class/rtc/rtc0/since_epoch": _hardware_clock,
+    "/proc/sys/kernel/random/boot_id": lambda facts: f"{facts.node.boot_id}\n",
+    "/proc/uptime": lambda facts: f"{facts.uptime():.2f} {facts.uptime() * 8:.2f}\n",
+    "/proc/version": lambda facts: f"Linux version {facts.kernel} {KERNEL_BUILD}\n",
+    "/etc/pve/.members": _members,
+    "/etc/pve/.clusterlog": _cluster_log,
+    "/proc/sys/kernel/panic": lambda facts: f"{facts.node.spec.kernel_panic}\n",
+    "/proc/sys/kernel/osrelease": lambda facts: f"{facts.kernel}\n",
+    "/proc/sys/kernel/hostname": lambda facts: f"{facts.node.name}\n",
+    "/sys/class/dmi/id/product_uuid": lambda facts: f"{facts.node.spec.system_uuid}\n",
+    "/sys/class/dmi/id/product_serial": lambda facts: f"{facts.node.spec.serial}\n",
+    "/etc/network/interfaces": _network,
+    "/etc/hostname": lambda facts: f"{facts.node.name}\n",
+    "/etc/hosts": _hosts,
+    "/etc/machine-id": lambda facts: f"{digest('machine', facts.node.name)[:32]}\n",
+    "/etc/pve/corosync.conf": _corosync_conf,
+    "/etc/corosync/corosync.conf": _corosync_conf,
+    "/etc/pve/datacenter.cfg": _datacenter_cfg,
+    "/etc/pve/replication.cfg": _replication_cfg,
+    "/etc/pve/jobs.cfg": lambda facts: "\n".join(f"vzdump: {job}\n\tenabled 1\n" for job in facts.world.backup_jobs),
+    "/etc/pve/vzdump.cron": _vzdump_cron,
+    "/etc/pve/storage.cfg": _storage_cfg,
+    "/etc/pve/ha/manager_status": lambda facts: json.dumps(facts.ha_status["manager_status"], sort_keys=True),
+    "/etc/pve/ha/resources.cfg": _resources_cfg,
+    "/etc/default/pve-ha-manager": _ha_manager_default,
+}
+"""What generates each other file that every node has."""

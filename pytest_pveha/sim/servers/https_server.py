@@ -30,7 +30,7 @@ _LARGEST_BODY = 1 << 20
 _LONGEST_LINE = 1 << 16
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # not frozen, which is three times as slow to make
 class HttpRequest:
     """One HTTP request."""
 
@@ -45,7 +45,7 @@ class HttpRequest:
     cookie: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # not frozen, which is three times as slow to make
 class Reply:
     """The answer to a request. The reason phrase has PVE's error text."""
 

@@ -28,7 +28,11 @@ _PATIENCE = 4800
 _FOREVER = 86400.0
 _SHELLS = frozenset({"sh", "bash", "/bin/sh", "/bin/bash", "/usr/bin/sh", "/usr/bin/bash"})
 _SILENT_OPTIONS_OF_SUDO = frozenset({"-n", "-H", "-E", "-S", "--"})
+_UMASK = re.compile(r"[0-7]{1,4}")
+_OPTION_C = re.compile(r"-[a-z]*c")
 _DEEPEST = 8
+_OWN_STREAMS: Mapping[int, str | int] = {1: 1, 2: 2}
+"""Where standard output and standard error go without a redirection."""
 NOWHERE = "/dev/null"
 _DEVICES = (NOWHERE, "/dev/zero")
 """As input both are empty here."""
@@ -39,7 +43,7 @@ _POLLS = frozenset({"cat", "corosync-quorumtool", "echo", "export", "ping", "ps"
 """The commands with which a run polls its nodes. They leave the site as it is, whatever their arguments."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # not frozen, which is three times as slow to make
 class Result:
     """What a command returns.
 
@@ -84,7 +88,7 @@ class Stdin:
         self._text = text
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # not frozen, which is three times as slow to make
 class Invocation:
     """One command with its arguments, at the node's present moment."""
 
@@ -168,7 +172,7 @@ class Process:
 
     def _redirected(self, command: Simple, stdin: Stdin, depth: int) -> Steps:
         """Run the command with its redirections; output that went elsewhere isn't in the result."""
-        targets: dict[int, str | int] = {1: 1, 2: 2}
+        targets = dict(_OWN_STREAMS)
         for redirection in command.redirections:
             if isinstance(redirection.target, int):
                 targets[redirection.stream] = targets[redirection.target]
@@ -188,6 +192,8 @@ class Process:
             self._env |= env
             return Result()
         done = yield from self._words(list(command.words), stdin, env, depth)
+        if targets == _OWN_STREAMS:
+            return done
         out = err = ""
         for stream, text in ((1, done.out), (2, done.err)):
             target = targets[stream]
@@ -263,7 +269,7 @@ class Process:
         if name == "export":
             self._env |= {key: value for key, equals, value in (arg.partition("=") for arg in args) if equals}
             return Result()
-        if name == "umask" and len(args) == 1 and re.fullmatch(r"[0-7]{1,4}", args[0]):
+        if name == "umask" and len(args) == 1 and _UMASK.fullmatch(args[0]):
             self._umask = int(args[0], 8)
             return Result()
         if name in _SHELLS:
@@ -296,7 +302,7 @@ class Process:
                 yield pause
 
     def _inner(self, args: list[str], depth: int) -> Steps:
-        script = next((args[at + 1] for at, arg in enumerate(args[:-1]) if re.fullmatch(r"-[a-z]*c", arg)), None)
+        script = next((args[at + 1] for at, arg in enumerate(args[:-1]) if _OPTION_C.fullmatch(arg)), None)
         if script is None and args and not args[0].startswith("-"):
             try:
                 script = self._read(args[0])

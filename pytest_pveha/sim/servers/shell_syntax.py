@@ -54,7 +54,7 @@ class Pipeline:
     commands: tuple[Simple, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # not frozen, which is three times as slow to make
 class _Token:
     text: str
     operator: bool

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import dataclass
 
 from pytest_pveha.base.clock import SECOND, Deadline, Decided, Instant
 from pytest_pveha.base.errors import Interrupted, TimedOut
@@ -60,16 +61,8 @@ class Clock:
     def deadline(self, seconds: float) -> Deadline:
         return Deadline(self, self.now().mono + round(seconds * SECOND))
 
-    @contextmanager
-    def guard(self, deadline: Deadline, abort: Callable[[], None], peers: Collection[int] = ()) -> Iterator[None]:
-        self._kernel.running.deadline = deadline.mono + self._kernel.behind
-        try:
-            yield
-        except Exception as error:
-            if self.now().mono < deadline.mono:
-                raise
-            abort()
-            raise TimedOut("no answer within the deadline") from error
+    def guard(self, deadline: Deadline, abort: Callable[[], None], peers: Collection[int] = ()) -> _Guard:
+        return _Guard(self._kernel, deadline, abort)
 
     def connected(
         self, pending: Mapping[int, int], until: int, known: Collection[int] = frozenset()
@@ -106,6 +99,23 @@ class Clock:
 
     def close(self) -> None:
         self._main.alive = False
+
+
+@dataclass(slots=True)
+class _Guard:
+    """Turns an error at the deadline into TimedOut. Each request has one, and a generator would be slower."""
+
+    kernel: Kernel
+    deadline: Deadline
+    abort: Callable[[], None]
+
+    def __enter__(self) -> None:
+        self.kernel.running.deadline = self.deadline.mono + self.kernel.behind
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if isinstance(error, Exception) and self.kernel.timeline.now - self.kernel.behind >= self.deadline.mono:
+            self.abort()
+            raise TimedOut("no answer within the deadline") from error
 
 
 class _Side:

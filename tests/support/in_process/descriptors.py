@@ -5,16 +5,20 @@ import os
 import select
 import stat
 from collections.abc import Collection, Iterator
-from contextlib import suppress
 from pathlib import Path
 
 from pytest_pveha.base import linux
 
 
 def _open_files() -> Iterator[tuple[int, Path, os.stat_result]]:
-    for link in list(Path("/proc/self/fd").iterdir()):
-        with suppress(FileNotFoundError):  # the listing's own descriptor
-            yield int(link.name), link.readlink(), link.stat()
+    """Yield the regular files and pipes."""
+    for descriptor in [int(entry.name) for entry in os.scandir("/proc/self/fd")]:
+        try:
+            status = os.fstat(descriptor)
+        except OSError:  # the listing's own descriptor
+            continue
+        if stat.S_ISREG(status.st_mode) or stat.S_ISFIFO(status.st_mode):
+            yield descriptor, Path(f"/proc/self/fd/{descriptor}").readlink(), status
 
 
 def _replace(descriptor: int, by: int) -> None:
@@ -27,8 +31,8 @@ def let_go(kept: Collection[Path]) -> None:
     The numbers stay taken, because the dead command's objects may still close them.
     """
     with Path(os.devnull).open("r+b") as nowhere:
-        for descriptor, path, status in _open_files():
-            if (stat.S_ISREG(status.st_mode) or stat.S_ISFIFO(status.st_mode)) and path.parent not in kept:
+        for descriptor, path, _ in _open_files():
+            if path.parent not in kept:
                 _replace(descriptor, nowhere.fileno())
 
 

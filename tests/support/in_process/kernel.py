@@ -4,7 +4,7 @@ import errno
 import os
 import traceback
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from heapq import heappop, heappush
 from itertools import count
@@ -21,6 +21,7 @@ from pytest_pveha.sim.timeline import Timeline
 
 SITE_FAILED = 70
 """The exit code after an error in the simulator. The run must not take that error for one of its own."""
+_READING = nullcontext()
 
 
 @dataclass(eq=False, slots=True)
@@ -151,12 +152,14 @@ class Kernel:
 
     # --- for servers; see sim/thread_access.py ------------------------------------------------------------------------
 
+    def acting(self, sock: object = None, *, reads: bool = False) -> AbstractContextManager[None]:
+        return _READING if reads else self._changing()
+
     @contextmanager
-    def acting(self, sock: object = None, *, reads: bool = False) -> Iterator[None]:
+    def _changing(self) -> Iterator[None]:
         yield
-        if not reads:
-            self.changes += 1
-            self.site.changed()
+        self.changes += 1
+        self.site.changed()
 
     def park(self, seconds: float, alone: Callable[[], None] | None = None) -> None:
         self.book(seconds, alone)()

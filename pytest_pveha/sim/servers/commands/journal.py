@@ -3,6 +3,7 @@
 import json
 import re
 from datetime import UTC, datetime
+from functools import lru_cache
 
 from pytest_pveha.sim.servers.commands.registry import command, option, options
 from pytest_pveha.sim.servers.facts import NodeFacts, clock_text, digest
@@ -10,6 +11,8 @@ from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world.model import JournalLine
 
 _PRIORITIES = ("emerg", "alert", "crit", "err", "warning", "notice", "info", "debug")
+_CONTROL_CHARACTER = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+"""Any but the tab and the line feed."""
 
 
 @command("logger")
@@ -35,17 +38,21 @@ def _journalctl(call: Invocation) -> Result:
     boot = _boot(facts, args)
     worst = _priority(option(args, "-p", "--priority"))
     words = option(args, "-g", "--grep")
-    lines = [
-        (line, epoch)
-        for line, epoch in ((line, facts.epoch(line)) for line in facts.node.journal)
-        if (not units or line.unit.removesuffix(".service") in units)
+    chosen = (
+        line
+        for line in facts.node.journal
+        if line.t_ns >= place
+        and line.priority <= worst
+        and (not units or line.unit.removesuffix(".service") in units)
         and (not idents or line.ident in idents)
         and (boot is None or line.boot_id == boot)
-        and (since is None or epoch >= since)
-        and line.t_ns >= place
+    )
+    lines = [
+        (line, epoch)
+        for line, epoch in ((line, facts.epoch(line)) for line in chosen)
+        if (since is None or epoch >= since)
         and (until is None or epoch <= until)
-        and line.priority <= worst
-        and (words is None or re.search(words, line.text))
+        and (words is None or _has(words, line.text))
     ]
     if count := option(args, "-n", "--lines"):
         lines = lines[-int(count) :]
@@ -66,6 +73,11 @@ def _journalctl(call: Invocation) -> Result:
     if "--show-cursor" in args:
         out.append(f"-- cursor: s={digest(facts.node.name)[:32]};m={lines[-1][0].t_ns:x}")
     return Result(out="".join(f"{text}\n" for text in out))
+
+
+@lru_cache(1 << 15)  # clients search the same lines again and again, with long patterns
+def _has(pattern: str, text: str) -> bool:
+    return re.search(pattern, text) is not None
 
 
 def _boots(facts: NodeFacts) -> list[dict[str, object]]:
@@ -126,14 +138,6 @@ def _boot(facts: NodeFacts, args: list[str]) -> str | None:
 
 def _journal_text(form: str, host: str, line: JournalLine, epoch: float) -> str:
     micros = round(epoch * 1e6)
-    fraction = f"{micros % 1_000_000:06d}"
-    moment = datetime.fromtimestamp(micros // 1_000_000, UTC)
-    stamps = {
-        "short-unix": f"{micros // 1_000_000}.{fraction}",
-        "short-precise": f"{clock_text(micros // 1_000_000)}.{fraction}",
-        "short-iso": f"{moment:%Y-%m-%dT%H:%M:%S}+00:00",
-        "short-iso-precise": f"{moment:%Y-%m-%dT%H:%M:%S}.{fraction}+00:00",
-    }
     if form == "cat":
         return line.text
     if form == "json":
@@ -149,13 +153,28 @@ def _journal_text(form: str, host: str, line: JournalLine, epoch: float) -> str:
             }
         )
     who = f"{line.ident}[{line.pid}]" if line.pid else line.ident
-    head = f"{stamps.get(form, clock_text(epoch))} {host}{who}: "
+    head = f"{_stamp(form, epoch)} {host}{who}: "
     return head + _shown(line.text, len(head))
+
+
+def _stamp(form: str, epoch: float) -> str:
+    """Return a line's time as that form of output writes it."""
+    seconds, micros = divmod(round(epoch * 1e6), 1_000_000)
+    match form:
+        case "short-unix":
+            return f"{seconds}.{micros:06d}"
+        case "short-precise":
+            return f"{clock_text(seconds)}.{micros:06d}"
+        case "short-iso":
+            return datetime.fromtimestamp(seconds, UTC).isoformat()
+        case "short-iso-precise":
+            return datetime.fromtimestamp(seconds, UTC).replace(microsecond=micros).isoformat(timespec="microseconds")
+    return clock_text(epoch)
 
 
 def _shown(text: str, indent: int) -> str:
     """An entry as its reader sees it (systemd 252 and 257): its later lines stand below the first one's text, and of
     one with control characters only the size is told."""
-    if any((ord(character) < 0x20 and character not in "\t\n") or 0x7F <= ord(character) < 0xA0 for character in text):
+    if _CONTROL_CHARACTER.search(text):
         return f"[{len(text.encode())}B blob data]"
     return text.replace("\t", " " * 8).replace("\n", "\n" + " " * indent)

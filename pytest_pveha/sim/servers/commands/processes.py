@@ -94,11 +94,13 @@ def _ps(call: Invocation) -> Result:
     rows = []
     halted = _stopped(call.facts)
     wanted = options(call.args, "-p", "--pid")
+    programs = options(call.args, "-C")
+    names = [name for name, _, _ in titles]
     if not all(equals and not title for _, equals, title in titles):
         rows.append([title if equals else _TITLES[name] for name, equals, title in titles])
     for pid, age, line in _processes(call.facts):
         program = line.split()[0].rpartition("/")[2].rstrip(":")
-        if (wanted and str(pid) not in wanted) or program not in (options(call.args, "-C") or [program]):
+        if (wanted and str(pid) not in wanted) or (programs and program not in programs):
             continue
         values = {"pid": str(pid), "ppid": "1", "etimes": str(int(age)), "args": line, "cmd": line, "command": line}
         values |= {
@@ -107,10 +109,10 @@ def _ps(call: Invocation) -> Result:
             "user": "root",
             "pcpu": "0.0",
             "pmem": "0.1",
-            "lstart": date_text(round(call.facts.now - age, 3)),
         }
-        rows.append([values[name] for name, _, _ in titles])
-    names = [name for name, _, _ in titles]
+        if "lstart" in names:
+            values["lstart"] = date_text(round(call.facts.now - age, 3))
+        rows.append([values[name] for name in names])
     lines = [" ".join(v.rjust(widths.get(n, 0)) for n, v in zip(names, row, strict=True)).rstrip() for row in rows]
     return Result(out="".join(f"{line}\n" for line in lines))
 
