@@ -29,7 +29,7 @@ import measured as on_a_clock  # noqa: E402
 from measured import Outcome, Told  # noqa: E402
 
 from benchmarks import large, presets, years  # noqa: E402
-from pytest_pveha.acceptance.status import without_garbage_collection  # noqa: E402
+from pytest_pveha.base import garbage  # noqa: E402
 from pytest_pveha.results.comparison.noise import compare  # noqa: E402
 from pytest_pveha.results.history import HistoryEntry, read_runs  # noqa: E402
 from pytest_pveha.results.history.folder import read_folder, stamp  # noqa: E402
@@ -252,7 +252,7 @@ def verify() -> bool:
         (run,) = here.folder.glob("reports/office/2*")
         megabytes = (run / "journal.jsonl").stat().st_size / 1e6
         site = here.folder / "many" / "office"
-        with without_garbage_collection():  # once only, because a process checks the same journal's chain only once
+        with garbage.paused():  # once only, because a process checks the same journal's chain only once
             begin = time.process_time()
             entry = read_folder(run)
             per_megabyte = (time.process_time() - begin) / megabytes

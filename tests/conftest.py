@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given, settings, strategies
 from hypothesis.internal.conjecture import providers
 
+from pytest_pveha.base import garbage
 from tests.support import shortcuts, warm_start
 
 pytest_plugins = ["pytester", "tests.support.ci_options", "tests.support.cpu_times", "tests.support.time_budget"]
@@ -49,7 +50,7 @@ def pytest_collection() -> None:
 def pytest_collection_finish() -> None:
     """Exclude the collected tests from garbage collection, because they stay until the end."""
     gc.freeze()
-    gc.set_threshold(warm_start.NEW_OBJECTS)
+    garbage.collect_rarely()
     gc.enable()
 
 

@@ -9,7 +9,6 @@ from pytest_pveha.acceptance.concessions import conceded
 from pytest_pveha.acceptance.stored_record import AcceptedGap, EarlierRecord
 from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.logbook.evidence.manifest import (
     ALLOWED_SIGNERS,
     MANIFEST,
@@ -21,6 +20,7 @@ from pytest_pveha.logbook.evidence.manifest import (
     is_plain_file,
 )
 from pytest_pveha.logbook.stored_files import stored_record
+lazy from pytest_pveha.logbook.evidence import sshsig
 
 RECORD_NAME: Final = re.compile(r"(\d{8}T\d{6}Z)(?:-(\d+))?")
 

@@ -19,8 +19,9 @@ from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.overview import list_site
 from pytest_pveha.acceptance.pdf import pdf, renderer
 from pytest_pveha.acceptance.record_text import BEFORE_YOU_SIGN, SIMULATED, AcceptanceDocument, document
-from pytest_pveha.acceptance.status import read_archive, without_garbage_collection
+from pytest_pveha.acceptance.status import read_archive
 from pytest_pveha.acceptance.stored_record import Record
+from pytest_pveha.base import garbage
 from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.base.errors import EvidenceError, UsageError
 from pytest_pveha.base.whole_files import write_whole
@@ -79,7 +80,7 @@ def link_from_run(name: str) -> str:
     return f"../{RECORDS}/{name}/{PAGE}"
 
 
-@without_garbage_collection()
+@garbage.paused()
 def write_record(
     reports: Path,
     inventory: InventoryFile,

@@ -15,8 +15,8 @@ from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.base.whole_files import write_whole
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.logbook.evidence.manifest import INCIDENT, INCIDENTS, MANIFEST, check_sealed_files
-from pytest_pveha.logbook.evidence.verify import verify_run
 from pytest_pveha.results.overview.site import DeclaredSite
+lazy from pytest_pveha.logbook.evidence.verify import verify_run
 
 _SAME: Final = 60.0
 """Seconds by which two analyses may differ about the beginning of one outage."""

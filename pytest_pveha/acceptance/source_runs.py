@@ -10,7 +10,6 @@ from pytest_pveha.acceptance.sealed_runs import MissingRun, SourceRun
 from pytest_pveha.acceptance.stored_ids_and_settings import FoundSite
 from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.judge.records import dicts, mapping, text
-from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.logbook.evidence.manifest import MANIFEST, SIGNATURE, digest, extended_by_heal, is_plain_file
 from pytest_pveha.logbook.journal import read
 from pytest_pveha.logbook.kinds import RunOpen
@@ -26,6 +25,7 @@ from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.results.report.files import environment_of
 from pytest_pveha.terms.verdicts import GATE, Outcome
 from pytest_pveha.terms.words import word
+lazy from pytest_pveha.logbook.evidence import sshsig
 
 
 def read_run(site: Path, entry: HistoryEntry) -> SourceRun:

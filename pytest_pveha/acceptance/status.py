@@ -1,9 +1,8 @@
 """Reads what ``requirements.evaluate`` needs, and keeps the last look at the site for commands that don't connect."""
 
 import contextlib
-import gc
 import json
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import Path
@@ -19,6 +18,7 @@ from pytest_pveha.acceptance.sealed_runs import MissingRun, SourceRun
 from pytest_pveha.acceptance.source_runs import gap_of_killed, read_run, read_sources
 from pytest_pveha.acceptance.stored_record import Incident
 from pytest_pveha.acceptance.what_counts import Evidence
+from pytest_pveha.base import garbage
 from pytest_pveha.base.whole_files import write_whole
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.objectives import as_json
@@ -45,19 +45,7 @@ class Archive:
     unusable_incidents: Sequence[MissingRun]
 
 
-@contextlib.contextmanager
-def without_garbage_collection() -> Iterator[None]:
-    """Pause the garbage collector. Parsed runs are millions of objects that all stay, and searching them is slow."""
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        yield
-    finally:
-        if was_enabled:
-            gc.enable()
-
-
-@without_garbage_collection()
+@garbage.paused()
 def read_status(
     reports: Path,
     inventory: InventoryFile,

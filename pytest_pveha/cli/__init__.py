@@ -5,50 +5,22 @@ all others. The commands import heavy modules with ``lazy``, so that ``pveha --h
 """
 
 import argparse
+import atexit
 import errno
+import gc
 import os
 import signal
 import sys
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
+from importlib import import_module
+from itertools import chain
 from pathlib import Path
 from types import FrameType
 
 from pytest_pveha import __version__
+from pytest_pveha.base import garbage
 from pytest_pveha.base.errors import HealFailed, InventoryError, PvehaError, SiteBusy, SiteDirty, UsageError
-from pytest_pveha.cli.commands import (
-    acceptance,
-    answer,
-    approve,
-    assess,
-    check,
-    compare,
-    demo,
-    due,
-    explain,
-    heal,
-    incident,
-    init,
-    judge,
-    lease,
-    list_all,
-    metrics,
-    plan,
-    readiness,
-    report,
-    run,
-    runbook,
-    schema,
-    sim,
-    simulate,
-    soak,
-    status,
-    stop,
-    timestamp,
-    update,
-    verify,
-    watch,
-)
 from pytest_pveha.cli.output import complain
 from pytest_pveha.cli.sites import inventories_of
 lazy from pytest_pveha.handles import transcript
@@ -64,14 +36,17 @@ NOBODY_READS = 141
 """The shell's status for a process that SIGPIPE ended."""
 
 _GROUPS = {
-    "every day": (assess, init, check, plan, run, update, watch, incident, runbook),
-    "learn": (demo, list_all, explain),
-    "around a run": (approve, stop, answer, heal, lease),
-    "evidence": (acceptance, verify, report, compare, judge, timestamp),
-    "many clusters": (status, due, readiness, metrics),
-    "rehearse and extend": (simulate, sim, soak, schema),
+    "every day": ("assess", "init", "check", "plan", "run", "update", "watch", "incident", "runbook"),
+    "learn": ("demo", "list", "explain"),
+    "around a run": ("approve", "stop", "answer", "heal", "lease"),
+    "evidence": ("acceptance", "verify", "report", "compare", "judge", "timestamp"),
+    "many clusters": ("status", "due", "readiness", "metrics"),
+    "rehearse and extend": ("simulate", "sim", "soak", "schema"),
 }
 """The commands by task, in the order of ``pveha --help-all``."""
+_COMMANDS = tuple(chain.from_iterable(_GROUPS.values()))
+_FILES = {"list": "list_all"}
+"""The modules in ``commands`` that don't have their command's name."""
 _FIRST = ("demo", "assess", "init", "check", "plan", "run", "acceptance", "verify", "update", "explain", "heal")
 """The commands of ``pveha --help``, in the order in which a newcomer needs them."""
 _TELL_CRASHES_THEMSELVES = ("heal", "run", "plan")
@@ -94,6 +69,19 @@ exit codes:
 
 def parser(*, lists_all: bool = False) -> argparse.ArgumentParser:
     """Build the parser of all commands. Its help lists only the main ones, unless ``lists_all`` is set."""
+    root, rows = _parser_of(_COMMANDS)
+    lines = ["Proves that a Proxmox VE cluster's high availability works."]
+    if lists_all:
+        for task, names in _GROUPS.items():
+            lines += ["", f"{task}:", *(rows[name] for name in names)]
+    else:
+        lines += ["", "main commands (`pveha COMMAND --help` says more):", *(rows[name] for name in _FIRST)]
+    root.description = "\n".join(lines)
+    return root
+
+
+def _parser_of(names: Sequence[str]) -> tuple[argparse.ArgumentParser, dict[str, str]]:
+    """Import only these commands. Return their parser, and each one's row for the help."""
     root = argparse.ArgumentParser(
         prog="pveha",
         usage="pveha [-h] [--version] COMMAND ...",
@@ -103,30 +91,20 @@ def parser(*, lists_all: bool = False) -> argparse.ArgumentParser:
     root.add_argument(_HELP_ALL, action="help", help="show all commands")
     root.add_argument("--version", action="version", version=f"pveha {__version__}", help="print the version and end")
     commands = root.add_subparsers(prog="pveha", metavar="COMMAND", required=True, help=argparse.SUPPRESS)
-    rows = dict[str, str]()
-    by_task = list[str]()
-    for task, modules in _GROUPS.items():
-        by_task += ["", f"{task}:"]
-        for module in modules:
-            module.add(commands)
-            command = commands._choices_actions[-1]  # argparse's entry for the command that was just added
-            commands.choices[command.dest].add_argument(_TRANSCRIPT, metavar="FILE", type=Path, help=_TRANSCRIPT_HELP)
-            commands.choices[command.dest].set_defaults(command_name=command.dest)
-            rows[command.dest] = f"  {command.dest:<12}{command.help}"
-            by_task.append(rows[command.dest])
-    lines = ["Proves that a Proxmox VE cluster's high availability works."]
-    if lists_all:
-        lines += by_task
-    else:
-        lines += ["", "main commands (`pveha COMMAND --help` says more):", *(rows[name] for name in _FIRST)]
-    root.description = "\n".join(lines)
-    return root
+    for name in names:
+        import_module(f"{__name__}.commands.{_FILES.get(name, name)}").add(commands)
+        commands.choices[name].add_argument(_TRANSCRIPT, metavar="FILE", type=Path, help=_TRANSCRIPT_HELP)
+        commands.choices[name].set_defaults(command_name=name)
+    return root, {command.dest: f"  {command.dest:<12}{command.help}" for command in commands._choices_actions}
 
 
 def parsed(argv: Sequence[str] | None) -> argparse.Namespace:
     """Parse the command line. Leftover words are further tests, or after ``--`` the command of watch and update."""
     words = _transcript_first(list(sys.argv[1:] if argv is None else argv))
-    root = parser(lists_all=_HELP_ALL in words)
+    if words and words[0] in _COMMANDS:
+        root, _ = _parser_of(words[:1])
+    else:
+        root = parser(lists_all=_HELP_ALL in words)
     if not words:
         root.print_help(sys.stderr)
         root.exit(2)
@@ -189,6 +167,9 @@ def _run(options: argparse.Namespace) -> int:
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command; return its exit code."""
+    if argv is None:  # the process is ours
+        garbage.collect_rarely()
+        atexit.register(gc.freeze)  # Python would search all modules for garbage before it ends
     options = parsed(argv)
     for number in (signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) is not signal.SIG_IGN:  # ignored under nohup

@@ -6,9 +6,9 @@ from difflib import get_close_matches
 from pathlib import Path
 
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.judge.stand_ins import is_own
 from pytest_pveha.run.selection.waivers import expired, without_test
 from pytest_pveha.terms.updates import UPDATE
+lazy from pytest_pveha.judge.stand_ins import is_own
 
 _PACKAGE = Path(__file__).parents[1]
 

@@ -7,8 +7,7 @@ from collections.abc import Mapping
 from urllib.parse import quote
 
 from pytest_pveha.base.errors import SiteBusy, UsageError
-from pytest_pveha.logbook.open_runs import state_home
-from pytest_pveha.logbook.private_files import private_directory
+from pytest_pveha.logbook.private_files import private_directory, state_home
 
 
 class Lease:

@@ -25,7 +25,7 @@ from pytest_pveha.logbook.kinds import (
     FaultPlan,
     OfferLine,
 )
-from pytest_pveha.logbook.private_files import private_directory
+from pytest_pveha.logbook.private_files import private_directory, state_home
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.move_harm import LEFT_DOWN, UNHEARD
 
@@ -183,15 +183,6 @@ class OpenRuns:
 def open_runs(site: str, environ: Mapping[str, str]) -> OpenRuns:
     """Return this user's register for that site, below ``state_home``."""
     return OpenRuns(state_home(environ) / "open" / quote(site, safe="").replace(".", "%2E"))
-
-
-def state_home(environ: Mapping[str, str]) -> Path:
-    """Return this user's state directory: PVEHA_STATE, XDG_STATE_HOME/pveha or ~/.local/state/pveha; absolute."""
-    if environ.get("PVEHA_STATE"):
-        return Path(environ["PVEHA_STATE"]).expanduser().absolute()
-    if environ.get("XDG_STATE_HOME"):
-        return Path(environ["XDG_STATE_HOME"]).absolute() / "pveha"
-    return Path(environ.get("HOME") or Path.home()) / ".local" / "state" / "pveha"
 
 
 def _run_dir(entry: Path) -> Path:

@@ -19,8 +19,7 @@ from urllib.parse import quote
 from pytest_pveha.base import linux
 from pytest_pveha.base.errors import EvidenceError, UsageError
 from pytest_pveha.base.whole_files import write_whole
-from pytest_pveha.logbook.open_runs import state_home
-from pytest_pveha.logbook.private_files import private_directory
+from pytest_pveha.logbook.private_files import private_directory, state_home
 
 Word = Literal["done", "refuse"]
 WORDS: Final = ("done", "refuse")

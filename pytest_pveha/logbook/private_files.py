@@ -3,10 +3,20 @@
 import contextlib
 import os
 import stat
+from collections.abc import Mapping
 from pathlib import Path
 from typing import BinaryIO
 
 from pytest_pveha.base.errors import UsageError
+
+
+def state_home(environ: Mapping[str, str]) -> Path:
+    """Return this user's state directory: PVEHA_STATE, XDG_STATE_HOME/pveha or ~/.local/state/pveha; absolute."""
+    if environ.get("PVEHA_STATE"):
+        return Path(environ["PVEHA_STATE"]).expanduser().absolute()
+    if environ.get("XDG_STATE_HOME"):
+        return Path(environ["XDG_STATE_HOME"]).absolute() / "pveha"
+    return Path(environ.get("HOME") or Path.home()) / ".local" / "state" / "pveha"
 
 
 def private_directory(path: Path) -> Path:

@@ -12,10 +12,10 @@ from typing import Any, BinaryIO, Final
 
 from pytest_pveha.base.sealed_folders import JOURNAL
 from pytest_pveha.base.whole_files import write_whole
-from pytest_pveha.logbook.journal import being_written
-from pytest_pveha.logbook.open_runs import open_runs, state_home
-from pytest_pveha.logbook.private_files import private_directory
-from pytest_pveha.terms.completeness import NextStep
+from pytest_pveha.logbook.private_files import private_directory, state_home
+lazy from pytest_pveha.logbook.journal import being_written
+lazy from pytest_pveha.logbook.open_runs import open_runs
+lazy from pytest_pveha.terms.completeness import NextStep
 
 _UNSEALED: Final = ".unsealed"
 _UNTOLD: Final = ".untold"

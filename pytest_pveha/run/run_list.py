@@ -16,8 +16,7 @@ from urllib.parse import quote
 from pytest_pveha.base.errors import SiteError
 from pytest_pveha.base.whole_files import write_whole
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.logbook.open_runs import state_home
-from pytest_pveha.logbook.private_files import private_directory
+from pytest_pveha.logbook.private_files import private_directory, state_home
 from pytest_pveha.results.history.present_site import ListedRun as ListedRun
 lazy from pytest_pveha.handles.cluster.cluster_lease import ACT
 lazy from pytest_pveha.handles.node import Node

@@ -13,6 +13,7 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 
+from pytest_pveha.base import garbage
 lazy from pytest_pveha.base.clock import SECOND, LiveClock
 lazy from pytest_pveha.sim.hook_points import DefectError
 lazy from pytest_pveha.sim.site import SimulatedSite
@@ -20,8 +21,6 @@ lazy from pytest_pveha.sim.spec import SiteSpec
 
 IDLE_LIMIT = 120.0
 """Real seconds without participants after which a site ends."""
-NEW_OBJECTS = 50_000
-"""After so many new objects, Python looks for garbage. Its default suits smaller programs."""
 
 
 def main() -> int:
@@ -34,7 +33,7 @@ def main() -> int:
     )
     parser.add_argument("--idle", type=float, default=IDLE_LIMIT, help="seconds that it waits for somebody")
     options = parser.parse_args()
-    gc.set_threshold(NEW_OBJECTS)
+    garbage.collect_rarely()
     try:
         spec = SiteSpec.from_json(json.load(sys.stdin))
     except ValueError as error:

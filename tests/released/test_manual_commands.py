@@ -32,10 +32,8 @@ def test_the_commands_exist() -> None:
     assert named - commands().keys() == set()
 
 
-def test_the_command_lines_of_pveha_are_accepted(pytestconfig: pytest.Config, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_command_lines_of_pveha_are_accepted(pytestconfig: pytest.Config) -> None:
     """``pveha run`` passes its arguments on, so pytest must accept them too."""
-    parser = cli.parser()
-    monkeypatch.setattr(cli, "parser", lambda lists_all: parser)  # building it takes most of the time
     lines = [words for words in command_lines("pveha") if len(words) > 1 and words[0] != "COMMAND"]
     assert len(lines) > 50
     for words in lines:

@@ -8,7 +8,8 @@ import pytest
 from releases import keep_proofs, killed, lost, raise_rto, shape, unpack
 
 from pytest_pveha.acceptance.audit.recompute import recompute
-from pytest_pveha.logbook import open_faults, read
+from pytest_pveha.logbook.journal import read
+from pytest_pveha.logbook.open_runs import open_faults
 from pytest_pveha.results.history.folder import read_killed
 from tests.simulated.cli.commands.cli_kit import Shell
 

@@ -33,7 +33,7 @@ from typing import Any
 
 from _pytest.config import default_plugins
 
-from pytest_pveha.base import linux
+from pytest_pveha.base import garbage, linux
 from tests.support import cpu_times, shortcuts, time_budget
 
 SUPERVISOR = "pytest_pveha.cli.supervisor_process"
@@ -66,8 +66,6 @@ COLD = {"WARM_START": "no"}
 IN_PROCESS = {"SIMULATED_SITE": "in-process"}
 LIMIT = 400
 """Real seconds after which a process counts as hanging. No result depends on it."""
-NEW_OBJECTS = 50_000
-"""After so many new objects, Python looks for garbage. Its default suits smaller programs."""
 
 _BY_RUN = "WARM_START_BY_RUN"
 """Marks a process that ``run`` has started. Its children don't inherit it."""
@@ -335,7 +333,7 @@ def main() -> None:
     ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # the first one sets OpenSSL up
     getmodule(main.__code__)  # the first call resolves the path of every module; pytest.exit makes one
     gc.freeze()
-    gc.set_threshold(NEW_OBJECTS)
+    garbage.collect_rarely()
     gc.enable()
     assert threading.active_count() == 1
     _become(_with_own_nursery(_serve(socket.socket(fileno=os.dup(0)))))

@@ -15,8 +15,8 @@ from pytest_pveha.acceptance.inputs import FIRST_RULES, INPUTS, RecordInputs
 from pytest_pveha.acceptance.pdf import renderer
 from pytest_pveha.acceptance.record_text import document
 from pytest_pveha.acceptance.source_runs import signing_key_of
-from pytest_pveha.acceptance.status import Archive, without_garbage_collection
-from pytest_pveha.base import extensions
+from pytest_pveha.acceptance.status import Archive
+from pytest_pveha.base import extensions, garbage
 from pytest_pveha.base.build import is_our_code
 from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.base.sealed_folders import JOURNAL
@@ -41,7 +41,7 @@ _OF_ONE_PRINT: Final = re.compile(rb"\(D:\d{14}[-+]\d\d'\d\d'\)|\[<[0-9a-f]{32}>
 """A PDF's dates and its id, which differ each time that it is drawn."""
 
 
-@without_garbage_collection()
+@garbage.paused()
 def recompute(folder: Path) -> Recomputation:
     """Return what computing the record in that folder again has shown. Its defects are findings, not errors."""
     site = folder.resolve().parent.parent

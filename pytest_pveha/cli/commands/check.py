@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing
 from pathlib import Path
 
+from pytest_pveha.base import garbage
 from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.cli.output import COLUMN, instructions, prose, say
 from pytest_pveha.results.report.repairs import repair_lines
@@ -68,7 +69,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Check the inventory, and then whether its site is ready. Print what needs attention; return the exit code."""
-    site = load(options.inventory)
+    with garbage.none_made():
+        site = load(options.inventory)
     if site.model.alerts is not None:
         check_expected(site)
     screen = Screen(verbose=options.verbose or options.no_connect)

@@ -6,6 +6,7 @@ from datetime import timedelta
 from typing import Final
 lazy import json
 
+from pytest_pveha.base import garbage
 from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli.output import instructions
 from pytest_pveha.terms.pytest_ids import without_file
@@ -13,7 +14,7 @@ from pytest_pveha.terms.words import capital, scenario, sentence
 lazy from pytest_pveha.base import extensions
 lazy from pytest_pveha.base.clock import LiveClock
 lazy from pytest_pveha.run.planning import catalogue
-lazy from pytest_pveha.run.planning.codes import closest, every_code
+lazy from pytest_pveha.run.planning.codes import closest, code_named
 lazy from pytest_pveha.terms.finding import Code
 
 _EFFECTS: Final = {
@@ -39,11 +40,12 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser.set_defaults(run=run)
 
 
+@garbage.none_made()
 def run(options: argparse.Namespace) -> int:
     """Print the explanation of a finding's code or of a test. UsageError if the name is neither."""
     extensions.load()
     name = options.code.strip().removeprefix("[").removesuffix("]") if options.code.startswith("[") else options.code
-    if (code := every_code().get(name)) is not None:
+    if (code := code_named(name)) is not None:
         lines = list(_of_code(code))
     else:
         function, bracket, target = without_file(name).partition("[")

@@ -3,6 +3,7 @@
 import argparse
 from datetime import datetime
 
+from pytest_pveha.base import garbage
 from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli.output import say
 from pytest_pveha.cli.sites import UNUSABLE, add_sites, load_sites
@@ -28,6 +29,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser.set_defaults(run=run)
 
 
+@garbage.none_made()
 def run(options: argparse.Namespace) -> int:
     """Print a line for each site; return the exit code."""
     now = datetime.fromisoformat(LiveClock().now().iso())

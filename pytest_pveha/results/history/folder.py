@@ -20,11 +20,11 @@ from pytest_pveha.logbook.evidence.manifest import (
     extended_by_heal,
     is_plain_file,
 )
-from pytest_pveha.logbook.evidence.verify import verify_run
 from pytest_pveha.logbook.journal import Line, being_written, read
 from pytest_pveha.logbook.stored_files import stored_verdict
 from pytest_pveha.logbook.unsealed import is_in_progress
 from pytest_pveha.results.history.entry import HistoryEntry, entry
+lazy from pytest_pveha.logbook.evidence.verify import verify_run
 
 
 class CantJudgeHere(EvidenceError):

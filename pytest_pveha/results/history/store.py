@@ -11,6 +11,7 @@ import sqlite3
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
+from urllib.parse import quote
 
 from pytest_pveha.results.history.entry import HistoryEntry
 
@@ -73,7 +74,7 @@ class HistoryStore:
             database.executemany("INSERT OR REPLACE INTO runs VALUES (?, ?, ?, ?)", rows)
 
     def _open(self, mode: str) -> contextlib.closing[sqlite3.Connection]:
-        address = f"{self._path.absolute().as_uri()}?mode={mode}"
+        address = f"file://{quote(bytes(self._path.absolute()))}?mode={mode}"  # Path.as_uri imports all of HTTP
         return contextlib.closing(sqlite3.connect(address, timeout=_PATIENCE, uri=True))
 
 

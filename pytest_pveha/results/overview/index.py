@@ -18,9 +18,9 @@ from pytest_pveha.base.whole_files import write_whole
 from pytest_pveha.logbook.evidence.manifest import RECORDS
 from pytest_pveha.results.overview.site import RunSummary, SiteStatus
 from pytest_pveha.results.report.badges import WORST_FIRST, Badge, of_run, worst
-from pytest_pveha.results.report.html import STYLE, style, templates
 from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.counts import counted
+lazy from pytest_pveha.results.report.html import STYLE, style, templates
 
 INDEX: Final = "index.html"
 _ROW: Final = ".overview.json"

@@ -5,14 +5,14 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.logbook.journal import Line
 from pytest_pveha.logbook.stored_files import stored_verdict
-from pytest_pveha.results.report import markdown
-from pytest_pveha.results.report.html import STYLE, render, style
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
-from pytest_pveha.results.report.terminal import remarks
+lazy from pytest_pveha.judge.timeline import timelines
+lazy from pytest_pveha.results.report import markdown
+lazy from pytest_pveha.results.report.html import STYLE, render, style
+lazy from pytest_pveha.results.report.terminal import remarks
 
 DRAWN_BY: Final = "drawn_by"
 """The key in environment.json for the build that drew the reports. After a crash, that is the healer's."""

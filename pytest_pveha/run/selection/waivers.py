@@ -9,9 +9,9 @@ from pytest_pveha.base.errors import InventoryError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.waivers import waivers_on, waives
 from pytest_pveha.inventory.workload import Waiver
-from pytest_pveha.judge.stand_ins import is_own
-from pytest_pveha.results.history import History
 from pytest_pveha.terms.pytest_ids import function_of, without_target
+lazy from pytest_pveha.judge.stand_ins import is_own
+lazy from pytest_pveha.results.history import History
 
 
 def in_force(inventory: InventoryFile, today: date | None = None) -> list[Waiver]:

@@ -14,7 +14,7 @@ from pytest_pveha.faults.verbs import in_force
 from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes import boot
-from pytest_pveha.logbook.open_runs import state_home
+from pytest_pveha.logbook.private_files import state_home
 from pytest_pveha.observe import ceph, upkeep
 from pytest_pveha.observe.answer import Answer, never, no, yes
 from pytest_pveha.observe.condition import Condition, ask, wait_until

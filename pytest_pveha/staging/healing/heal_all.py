@@ -49,8 +49,9 @@ from pytest_pveha.logbook.kinds import (
 )
 from pytest_pveha.logbook.later_heals import changes_of_heals, read_with_heals
 from pytest_pveha.logbook.lease import Lease
-from pytest_pveha.logbook.open_runs import OpenRuns, open_runs, state_home, unheard
+from pytest_pveha.logbook.open_runs import OpenRuns, open_runs, unheard
 from pytest_pveha.logbook.operator_questions import OperatorInbox
+from pytest_pveha.logbook.private_files import state_home
 from pytest_pveha.logbook.supervisor_log import take
 from pytest_pveha.logbook.upgrade.register import adopt_simulated_runs
 from pytest_pveha.observe.site_facts.renewals import unknown_certificates

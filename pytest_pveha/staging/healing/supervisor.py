@@ -19,8 +19,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from pytest_pveha.base.errors import PreflightRefused
-from pytest_pveha.logbook.open_runs import state_home
-from pytest_pveha.logbook.private_files import private_file
+from pytest_pveha.logbook.private_files import private_file, state_home
 from pytest_pveha.logbook.supervisor_log import LOG
 from pytest_pveha.terms.refusals import NO_SUPERVISOR, refusal
 

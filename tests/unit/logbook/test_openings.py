@@ -7,7 +7,8 @@ import pytest
 
 from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.base.errors import EvidenceError
-from pytest_pveha.logbook import Journal, OpenRuns, open_faults, open_runs, read
+from pytest_pveha.logbook.journal import Journal, read
+from pytest_pveha.logbook.open_runs import OpenRuns, open_faults, open_runs
 
 PLAN = {"fault": "power-cut-1", "type": "PowerCut", "params": {"node": "pve1"}, "undo": {"verb": "on", "params": {}}}
 STEPS: list[tuple[str, dict[str, Any]]] = [

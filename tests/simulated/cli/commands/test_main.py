@@ -2,10 +2,12 @@
 
 import argparse
 import json
+import os
 import signal
 import socket
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 from jsonschema import Draft202012Validator
@@ -16,6 +18,8 @@ from pytest_pveha.inventory import json_schema
 from pytest_pveha.judge.schema import verdict_schema
 from tests.simulated.cli.commands.cli_kit import BACKSTOP, EXAMPLE, ROOT, SIMULATED, Realish, Shell
 from tests.support.real_style import write
+
+DEMO = str(ROOT / "inventories" / "sim-demo.yml")
 
 
 def commands() -> dict[str, argparse.ArgumentParser]:
@@ -105,6 +109,30 @@ def test_help_does_not_import_the_heavy_libraries() -> None:
     )
     loaded = set(done.stdout.split())
     assert not loaded & {"pydantic", "ruamel.yaml", "paramiko", "requests", "proxmoxer", "asyncssh", "pytest"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("words", "unneeded"),
+    [
+        (["explain", "run-unfinished"], {"pydantic", "pytest", "paramiko", "pytest_pveha.cli.commands.check"}),
+        (["explain", "lost_writes"], {"pydantic", "pytest", "paramiko"}),  # a measure's code is named after it
+        (
+            ["check", "--no-connect", DEMO],
+            {"paramiko", "pytest_pveha.judge", "pytest_pveha.logbook.kinds"},
+        ),
+        (["status", DEMO], {"paramiko", "jinja2", "pytest"}),
+    ],
+    ids=["explain", "explain a measure", "check", "status"],
+)
+def test_a_quick_command_imports_only_what_it_needs(words: list[str], unneeded: set[str], tmp_path: Path) -> None:
+    """Importing takes most of its time."""
+    code = "import sys; from pytest_pveha.cli import main; assert main() == 0; print(*sys.modules)"
+    environment = {**os.environ, "PVEHA_STATE": str(tmp_path)}
+    printed = subprocess.check_output(
+        [sys.executable, "-c", code, *words], cwd=tmp_path, env=environment, text=True, timeout=BACKSTOP
+    )
+    assert not unneeded & set(printed.split())
 
 
 @pytest.mark.slow

@@ -12,7 +12,7 @@ import pytest
 
 from pytest_pveha.base import linux
 from pytest_pveha.base.errors import PreflightRefused
-from pytest_pveha.logbook.open_runs import state_home
+from pytest_pveha.logbook.private_files import state_home
 from pytest_pveha.staging.healing.supervisor import Supervisor
 
 DYING = """
