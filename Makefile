@@ -18,7 +18,10 @@ HANGS := --timeout=600
 unexport PYTHONDONTWRITEBYTECODE  # hundreds of processes would each compile everything again
 
 PYTEST = $(BIN)/pytest -q -W error -p no:pytest-ansible $(HANGS) -rfEs --cpu-times=reports/cpu/$@.tsv
-SIDE_BY_SIDE := -n $(TESTERS) --dist worksteal
+SIDE_BY_SIDE = -n $(TESTERS) --dist worksteal
+# One worker plays a whole file, so its shared runs are played once. The files run in their order, so the shortest tests
+# come last, and no worker ends long after the others.
+FILE_BY_FILE = -n $(TESTERS) --dist loadfile --no-loadscope-reorder
 RETRIED := reports/retried.txt
 
 # Stop and name the Debian package $(2) if the program $(1) is missing.
@@ -85,17 +88,18 @@ lint: $(VENV)/dev.stamp
 types: $(VENV)/dev.stamp
 	$(BIN)/mypy
 
-# The files run in their order, so the shortest tests come last, and no worker ends long after the others.
 unit: $(VENV)/dev.stamp
-	$(PYTEST) tests -n $(TESTERS) --dist loadfile --no-loadscope-reorder -m "not (slow or reference or daemons or proof or night)"
+	$(PYTEST) tests $(FILE_BY_FILE) -m "not (slow or reference or daemons or proof or night)"
 
 test-slow: test-programs $(VENV)/dev.stamp
-	$(PYTEST) $(TESTS) $(SIDE_BY_SIDE) -m "slow and not (proof or night)"
+	$(PYTEST) $(TESTS) $(FILE_BY_FILE) -m "slow and not (proof or night)"
 
 # Tests that share a site follow each other, so that few workers set it up. The shortest come last.
 KEPT := tests/proof/crash/test_interruptions.py::test_kept_interruption \
 	tests/proof/generated/histories/test_histories.py::test_history tests/proof/generated/test_cases.py::test_case
 
+# These never wait, and a further worker would only accept the histories' sites again.
+test-seeds: TESTERS = $(shell nproc)
 test-seeds: test-programs $(VENV)/dev.stamp
 	$(PYTEST) $(KEPT) $(SIDE_BY_SIDE) -m proof
 
