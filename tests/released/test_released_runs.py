@@ -23,6 +23,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.results import history as earlier
 from pytest_pveha.results.history import folder
 from tests.simulated.cli.commands.cli_kit import Shell
+from tests.support.proof import first_by_day
 from tests.support.signer import vouched_for
 from tests.support.timestamp_authority import Authority, serving
 from tests.support.verdict_schema import validate_verdict
@@ -66,6 +67,9 @@ EVENTS = {
     "28d8127e": 4,
 }  # fmt: skip
 """How many events they shared."""
+
+one_release_by_day = pytest.mark.parametrize("release", first_by_day(RELEASES), ids=lambda path: path.name)
+"""For a rule that is the same for all releases. By day, test_a_sealed_run_is_intact verifies the seal of each."""
 
 
 def sealed_verdict(run: Path) -> str:
@@ -124,6 +128,7 @@ def test_a_killed_run_gets_a_report(shell: Shell, killed_run: Path) -> None:
     assert "dirty" in (killed_run / "report.html").read_text(encoding="utf-8")
 
 
+@one_release_by_day
 @pytest.mark.slow
 def test_a_sealed_run_gets_a_timestamp(shell: Shell, sealed_run: Path, tmp_path: Path) -> None:
     """Its seal stays valid."""
@@ -138,6 +143,7 @@ def judged_otherwise(run: Path) -> VerifyReport:
     return verify_run(run, rejudge=lambda folder: (folder / "verdict.json").read_bytes() + b" ")
 
 
+@one_release_by_day
 def test_other_rules_are_no_sign_of_a_change(sealed_run: Path) -> None:
     """A release's verdict is not today's in one byte, and its folder is intact."""
     if rules_of(sealed_run / "journal.jsonl") == RULES:
@@ -162,6 +168,7 @@ def under_todays_rules(run: Path) -> None:
     write_manifest(run)
 
 
+@one_release_by_day
 def test_another_verdict_by_the_same_rules_is_one(sealed_run: Path) -> None:
     """Then somebody wrote another verdict.json than the journal gives."""
     under_todays_rules(sealed_run)
@@ -170,6 +177,7 @@ def test_another_verdict_by_the_same_rules_is_one(sealed_run: Path) -> None:
     assert report.lines[-1].startswith("NOT VERIFIED: ")
 
 
+@one_release_by_day
 @pytest.mark.parametrize("name", ["journal.jsonl", "verdict.json", "report.html"])
 def test_an_old_run_that_was_changed_is_not_verified(sealed_run: Path, name: str) -> None:
     """Other rules excuse another verdict, and no other byte."""

@@ -21,7 +21,12 @@ def quick_first[T](count: int, cases: Sequence[T]) -> list[Any]:
 
 def one_seed_by_day(seeds: Sequence[int]) -> list[Any]:
     """Return the seeds as parameters. All but the first only repeat it with other numbers, so they play at night."""
-    return [seeds[0], *(pytest.param(seed, marks=pytest.mark.night) for seed in seeds[1:])]
+    return first_by_day(seeds)
+
+
+def first_by_day[T](cases: Sequence[T]) -> list[Any]:
+    """Return the cases as parameters. All but the first play at night, so say beside the test what stands for them."""
+    return [cases[0], *(pytest.param(case, marks=pytest.mark.night) for case in cases[1:])]
 
 
 def keep(table: str, rows: Sequence[Mapping[str, Any]]) -> None:

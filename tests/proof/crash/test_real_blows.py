@@ -40,11 +40,11 @@ UNDONE_DIFFERENTLY = (
     *("partition", "daemons-frozen", "maintenance", "guest-restored", "osd-killed", "cord-pulled", "mains-cut"),
     *("isolation", "kernel-crash", "clean-reboot", "guest-killed", "storage-path-loss"),
 )
-EACH_WAY = [
-    *(Cell("power-cut", "after fault.effect", way) for way in (*WAYS, "ctrl-c")),
-    Staging("staging", "after change/27", "kill"),
-]
+REAL_WAYS = ("kill", "kill-both", "unplugged", "ctrl-c")
+"""A fork only imitates these: a process that dies, a connection that breaks, and the terminal's signal."""
+BY_DAY = [Cell("power-cut", "after fault.effect", way) for way in REAL_WAYS]
 ELSEWHERE = [
+    *(Cell("power-cut", "after fault.effect", way) for way in WAYS if way not in REAL_WAYS),
     *(Cell("power-cut", f"after fault.{line}", "kill") for line in ("plan", "arm", "inject", "heal", "healed")),
     *(Cell(fault, "after fault.inject", "kill") for fault in UNDONE_DIFFERENTLY),
     Cell("partition", "before fault.inject", "kill-both"),
@@ -53,9 +53,10 @@ ELSEWHERE = [
     *(Nested(pair, "after fault.inject", "kill") for pair in ("power-cut-in-partition", "power-cut-in-maintenance")),
     LiveRestore("live-guest-restored", "after fault.heal", "kill"),
     Staging("staging", "after change/16", "sigint"),
+    Staging("staging", "after change/27", "kill"),
 ]
-"""The same ways at other points and in other faults. By day, test_a_forked_blow_is_healed plays them."""
-CELLS = [*EACH_WAY, *(pytest.param(cell, marks=pytest.mark.night) for cell in ELSEWHERE)]
+"""Other ways, other points and other faults. By day, test_a_forked_blow_is_healed plays them."""
+CELLS = [*BY_DAY, *(pytest.param(cell, marks=pytest.mark.night) for cell in ELSEWHERE)]
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -23,6 +23,8 @@ pytestmark = pytest.mark.usefixtures("file_in_process")
 FIRST, _, LAST = os.environ.get("SEEDS", "1-100").partition("-")
 
 
+# By day, the next test checks the same properties on another site, and the kept histories play later runs.
+@pytest.mark.night
 @pytest.mark.slow
 def test_a_small_site() -> None:
     play(19, "quick", 2)

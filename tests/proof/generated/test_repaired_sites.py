@@ -11,6 +11,9 @@ from tests.proof.generated.test_lived_in_sites import seeds
 from tests.support.lasting_site import SITE, lasting_site
 from tests.support.one_run import gaps_of
 
+IN_CI = 2
+"""That site has three repairs: a container's volume, a replica and memory."""
+
 
 @pytest.mark.proof
 @pytest.mark.parametrize("seed", seeds(tuple(range(10))), ids="seed-{}".format)
@@ -21,8 +24,14 @@ def test_one_round_of_repairs_makes_the_site_ready(seed: int) -> None:
 
 
 @pytest.mark.slow
+def test_one_round_of_repairs_makes_one_site_ready() -> None:
+    test_one_round_of_repairs_makes_the_site_ready(IN_CI)
+
+
+# By day, the test above repairs that site, and each kept history completes its record after the repairs.
+@pytest.mark.night
 def test_one_acceptance_then_completes_the_record() -> None:
-    drawn = draw(2)  # a container's volume, a replica and memory
+    drawn = draw(IN_CI)
     with lasting_site(drawn.inventory) as site:
         repair(site, drawn.defects)
         ended = site.type("run", SITE, "--preset", "acceptance", limit=LIMIT)

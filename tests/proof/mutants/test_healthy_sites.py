@@ -14,6 +14,9 @@ pytestmark = pytest.mark.usefixtures("file_in_process")
 ROLES = ("crm-master", "other-1")
 
 
+# By day, test_the_truth_lies_within_the_stated_bounds cuts both roles under the oracle, and
+# test_junit_carries_the_verdict reads the properties.
+@pytest.mark.night
 @pytest.mark.slow
 def test_a_healthy_site_is_accepted() -> None:
     """The power loss of either role is accepted, as a part of all there is."""

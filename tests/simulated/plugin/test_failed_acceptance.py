@@ -8,6 +8,8 @@ from tests.support.one_run import grant, ordered_run, small_site
 pytestmark = pytest.mark.slow
 
 
+# By day, test_the_verdict_has_the_first_cause_with_its_whole_remedy stands for it.
+@pytest.mark.night
 def test_the_first_cause_is_named_once_in_the_verdict() -> None:
     inventory = small_site(defects=["guest-does-not-restart"])
     with lasting_site(inventory) as site:

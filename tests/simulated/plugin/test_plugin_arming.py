@@ -382,6 +382,7 @@ def test_a_guest_never_to_be_touched_keeps_its_node(house: House, project: Bench
     assert house.since(before) == []
 
 
+@pytest.mark.usefixtures("in_process")
 @pytest.mark.slow
 def test_a_fault_that_was_not_declared(bench: Bench) -> None:
     """A test that asks for another fault than it said is refused, on a simulated site too."""
@@ -422,6 +423,7 @@ def test_a_slip_in_the_mark(bench: Bench, mark: str, message: str) -> None:
     assert bench.sites == []
 
 
+@pytest.mark.usefixtures("in_process")
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "words",

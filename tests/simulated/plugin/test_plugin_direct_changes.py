@@ -67,6 +67,7 @@ def switched(here: Place) -> list[tuple[str, str]]:
     return list(dict.fromkeys((one["node"], one["command"]) for one in here.truth if one["kind"] == "bmc_command"))
 
 
+@pytest.mark.usefixtures("in_process")
 def test_a_change_needs_a_destructive_test_and_consent_and_is_undone() -> None:
     with place() as here:
         inventory = here.inventory({"consent": CONSENT})

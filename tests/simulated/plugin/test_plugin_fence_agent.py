@@ -64,6 +64,7 @@ def test_a_power_loss_through_an_agent_and_sudo_is_accepted() -> None:
         assert not [path.name for path in files if SECRET.encode() in path.read_bytes()]
 
 
+@pytest.mark.usefixtures("in_process")
 def test_swapped_plugs_are_switched_on_again_at_once() -> None:
     """The test is invalid, and the site is left as it was found."""
     with place() as here:

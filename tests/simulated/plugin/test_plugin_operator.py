@@ -92,6 +92,7 @@ def test_an_answer_comes_from_another_terminal(bench: Bench) -> None:
     assert bench.sites == []
 
 
+@pytest.mark.usefixtures("in_process")
 @pytest.mark.slow
 def test_nobody_answers(bench: Bench) -> None:
     """Not proven, by its name, and the run goes on with the next test."""

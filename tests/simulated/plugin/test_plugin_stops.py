@@ -56,10 +56,11 @@ def complete(result: Result) -> None:
     subprocess.run(["sha256sum", "-c", "--quiet", "--strict", "MANIFEST"], cwd=result.folder, check=True)
 
 
+# SIGHUP repeats SIGINT: one handler gets both.
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "more"),
-    [("SIGINT", {}), ("SIGTERM", {"AGAIN": "SIGTERM"}), ("SIGHUP", {})],
+    [("SIGINT", {}), ("SIGTERM", {"AGAIN": "SIGTERM"}), pytest.param("SIGHUP", {}, marks=pytest.mark.night)],
     ids=["interrupt", "terminate twice", "terminal closed"],
 )
 def test_signals_heal_first(bench: Bench, name: str, more: dict[str, str]) -> None:
@@ -102,6 +103,7 @@ def test_second(outage, run):
 '''
 
 
+@pytest.mark.usefixtures("in_process")
 @pytest.mark.slow
 def test_a_signal_after_an_event_costs_none_of_its_tests(bench: Bench) -> None:
     bench.suite(LATE_SIGNAL + CALM.format("later"))
@@ -171,6 +173,7 @@ def test_outage(victim, nodes, faults, run, site):
 '''
 
 
+@pytest.mark.usefixtures("in_process")
 @pytest.mark.slow
 def test_a_request_to_stop_heals_and_ends_the_campaign(bench: Bench) -> None:
     """Asked to stop amid an outage the run heals, proves nothing by that test, and begins no other."""
@@ -244,6 +247,7 @@ def test_another_plugins_bug(bench: Bench) -> None:
     assert bench.litter == []
 
 
+@pytest.mark.usefixtures("in_process")
 @pytest.mark.slow
 def test_alarm_of_pytest_timeout(bench: Bench) -> None:
     """pytest-timeout's alarm amid an outage heals first, makes that test inconclusive, and the next one runs."""

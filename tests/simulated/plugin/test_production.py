@@ -279,6 +279,8 @@ def test_a_fault_is_refused_on_another_node_than_the_emptied_one(here: Place, ma
     assert crashes(outcome.truth) == []
 
 
+# By day, test_production_once_crashes_no_guest_a_second_time stands for it, with the kept seeds 13 and 929339501.
+@pytest.mark.night
 @pytest.mark.slow
 def test_with_once_each_guest_crashes_once_although_nodes_are_lost_more_often(here: Place) -> None:
     inventory = here.inventory(SPARE | {"production": "once"}, boot_seconds=40)
@@ -301,6 +303,8 @@ def test_an_empty_cluster_proves_the_loss_of_quorum_and_a_restore(here: Place) -
     assert outcome.verdict["left"]["differences"] == []
 
 
+# By day, test_a_failed_migration_brings_the_others_back_before_any_shutdown stands for it, with the kept seed 29.
+@pytest.mark.night
 @pytest.mark.slow
 def test_a_failed_migration_refuses_the_fault(here: Place) -> None:
     inventory = here.inventory(SPARE | WITHOUT_TRIALS, defects=["guest-migration-fails"])

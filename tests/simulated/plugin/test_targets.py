@@ -8,6 +8,7 @@ import pytest
 
 from tests.proof.mutants.sites import SITES, guests_on
 from tests.support import whole_run
+from tests.support.proof import first_by_day
 from tests.support.whole_run import Outcome, Place
 
 pytestmark = pytest.mark.usefixtures("file_in_process")
@@ -81,8 +82,9 @@ def test_a_plan_gives_the_role_to_a_node_that_suits(site: str) -> None:
     assert ("tests take other nodes than pve1" in output) == ("pinned" in site or "protected" in site)
 
 
+# A run takes its nodes from its plan. By day, the plans above stand for the other sites.
 @pytest.mark.slow
-@pytest.mark.parametrize("site", ONLY_PVE2_SUITS)
+@pytest.mark.parametrize("site", first_by_day(list(ONLY_PVE2_SUITS)))
 def test_a_run_gives_it_to_the_same_node(site: str) -> None:
     blocks, simulator, test = ONLY_PVE2_SUITS[site]
     with whole_run.place() as here:

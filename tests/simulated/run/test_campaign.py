@@ -51,6 +51,8 @@ def test_the_same_seed_draws_and_plays_the_same() -> None:
     assert first.verdict["campaign"]["seed"] == 11
 
 
+# By day, test_a_campaign_draws_from_what_is_selected repeats a step alone.
+@pytest.mark.night
 @pytest.mark.slow
 def test_one_step_is_repeated_alone() -> None:
     """The third step of that campaign is the same test of the same target, by its number."""

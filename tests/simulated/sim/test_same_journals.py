@@ -36,7 +36,9 @@ def play(test, blocks, simulator):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", RUNS)
+@pytest.mark.parametrize(  # by day, late-fence makes the same cut over IPMI
+    "name", [pytest.param(name, marks=pytest.mark.night if name == "ipmi" else ()) for name in RUNS]
+)
 def test_both_ways_give_the_same_history(name, request):
     real_history, real_exit_code, had_process = play(*RUNS[name])
     assert had_process

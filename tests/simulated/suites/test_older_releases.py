@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.handles.node import JournalLine
 from pytest_pveha.observe.logs.bad_log_lines import HEADLINES
 from tests.support import whole_run
+from tests.support.proof import first_by_day
 
 pytestmark = pytest.mark.usefixtures("file_in_process")
 
@@ -41,8 +42,9 @@ def test_long_loss_of_quorum(version: str, defects: list[str], logged: set[str],
     assert (seen, outcome.verdict["verdict"].split()[0]) == (logged, verdict)
 
 
+# By day, the kept seeds 34 and 6025 stand for version 9.
 @pytest.mark.slow
-@pytest.mark.parametrize("version", ["8.4.21", "9.1.9"])
+@pytest.mark.parametrize("version", first_by_day(["8.4.21", "9.1.9"]))
 def test_node_leaves_maintenance_in_time(version: str) -> None:
     with whole_run.place() as here:
         suite = whole_run.ROOT / "suites" / "nodes" / "test_maintenance.py::test_maintenance_on_and_off"

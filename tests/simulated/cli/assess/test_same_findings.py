@@ -31,6 +31,7 @@ def assert_lists(output: str, word: str, findings: Sequence[Finding]) -> None:
         assert (finding.details or finding.headline) in line
 
 
+@pytest.mark.usefixtures("in_process")
 @pytest.mark.slow
 def test_four_commands_give_the_same_warnings() -> None:
     with whole_run.place() as here:

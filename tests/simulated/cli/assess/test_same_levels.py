@@ -12,6 +12,7 @@ from tests.support import whole_run
 WORDS = {"fail": "NO", "unsafe": "NO", "warning": "WARNING"}
 
 
+@pytest.mark.usefixtures("in_process")
 @pytest.mark.slow
 def test_every_command_gives_a_finding_the_same_level() -> None:
     defects = ["clock-off", "corosync-config-differs", "watchdog-fired-last-night"]

@@ -44,6 +44,10 @@ def test_healthy_hardware_watchdogs_give_a_complete_record_without_further_moves
         assert site.latest == last
 
 
+# By day, the test above shows that each node is reset,
+# test_an_untried_watchdog_fails_its_own_test_and_no_partition_follows that a dead watchdog is rejected, and
+# tests/unit/acceptance/test_hardware_watchdogs.py that only its own reset proves a node.
+@pytest.mark.night
 def test_a_dead_hardware_watchdog_rejects_its_node_until_it_is_repaired(tmp_path) -> None:
     (tmp_path / "dead.py").write_text(DEAD_WATCHDOG)
     inventory = small_site(watchdog="iTCO_wdt", defects=[str(tmp_path / "dead.py")])

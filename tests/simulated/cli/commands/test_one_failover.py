@@ -44,7 +44,10 @@ def assessed(shell: Shell, path: Path) -> tuple[set[tuple[str, str]], dict[str, 
     ("name", "limit", "code", "words"),
     [
         ("container-limits", "34 GiB", "capacity-tight", "may not find enough memory"),
-        ("container-limits", "48 GiB", "capacity-tight", "may not find enough memory"),
+        # the same with another limit
+        pytest.param(
+            "container-limits", "48 GiB", "capacity-tight", "may not find enough memory", marks=pytest.mark.night
+        ),
         ("replica-ring", "", "second-failure", "if a second node fails"),
     ],
 )

@@ -3,7 +3,10 @@
 import json
 import re
 import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 from xml.etree import ElementTree
 
 import pytest
@@ -24,6 +27,7 @@ from tests.support.spared_site import crashes, moves
 
 pytestmark = pytest.mark.slow
 
+NODES = {"pve1", "pve2", "pve3"}
 OWN_TEST = """
 import pytest
 
@@ -167,13 +171,34 @@ def test_the_record_lacks_what_the_plan_has_named() -> None:
 def test_the_plan_names_a_vm_whose_backup_has_other_hardware() -> None:
     inventory = small_site(defects=["change-is-pending"])
     with lasting_site(inventory) as site:
+        assert grant(site, inventory) == {"vm:101"}
+
+
+# By day, test_a_backup_with_former_hardware_times_no_boot stands for it.
+@pytest.mark.night
+def test_the_record_then_lacks_that_vm() -> None:
+    inventory = small_site(defects=["change-is-pending"])
+    with lasting_site(inventory) as site:
         announced = grant(site, inventory)
         assert announced == gaps_of(site, ordered_run(site)) == {"vm:101"}
 
 
+def with_full_storage(folder: Path) -> dict[str, Any]:
+    (folder / "full.py").write_text(FULL_STORAGE)
+    return small_site(guests=[*GUESTS, {"id": "ct:104", "node": "pve3"}], defects=[str(folder / "full.py")])
+
+
+def test_the_plan_names_the_restores_that_a_full_storage_leaves_out(tmp_path) -> None:
+    inventory = with_full_storage(tmp_path)
+    with lasting_site(inventory) as site:
+        assert grant(site, inventory) == {"restore", "vm:101", "vm:102"}
+
+
+# By day, the plan above stands for it, with test_only_a_run_that_ends_with_the_record_leaves_out_a_restore_without_room
+# and test_a_guest_without_room_for_its_copy_can_be_accepted. Each kept history types the printed commands.
+@pytest.mark.night
 def test_the_printed_commands_complete_the_record_after_a_full_storage_left_out_all_restores(tmp_path) -> None:
-    (tmp_path / "full.py").write_text(FULL_STORAGE)
-    inventory = small_site(guests=[*GUESTS, {"id": "ct:104", "node": "pve3"}], defects=[str(tmp_path / "full.py")])
+    inventory = with_full_storage(tmp_path)
     with lasting_site(inventory) as site:
         announced = grant(site, inventory)
         ended = ordered_run(site)
@@ -191,10 +216,10 @@ def test_the_printed_commands_complete_the_record_after_a_full_storage_left_out_
         assert {requirement["state"] for requirement in requirements} == {"proven"}, ended.output
 
 
-@pytest.mark.parametrize("remedy", ["without-dead-men", "isolation"])
-def test_each_remedy_for_bmcs_that_the_nodes_cannot_reach_proves_all_nodes(remedy: str) -> None:
-    nodes = {"pve1", "pve2", "pve3"}
-    with lasting_site(small_site(bmcs=[{"node": node, "reached_by_nodes": False} for node in sorted(nodes)])) as site:
+@contextmanager
+def remedied(remedy: str) -> Iterator[tuple[LastingSite, set[str]]]:
+    """Yield a site whose nodes reach no BMC, with that remedy and its consent, and the gaps that its plan names."""
+    with lasting_site(small_site(bmcs=[{"node": node, "reached_by_nodes": False} for node in sorted(NODES)])) as site:
         inventory = init(site)
         inventory["site"]["probes_per_second"] = 3
         if remedy == "isolation":
@@ -202,12 +227,23 @@ def test_each_remedy_for_bmcs_that_the_nodes_cannot_reach_proves_all_nodes(remed
                 del node["bmc"]
             site.write_inventory(inventory)
         else:
-            assert grant(site, inventory) >= nodes
+            assert grant(site, inventory) >= NODES
             assert "`without_dead_men: true`" in (site.folder / "plan.json").read_text()
             inventory = add_to_consent(site, without_dead_men=True)
-        announced = grant(site, inventory)
+        yield site, grant(site, inventory)
+
+
+def test_a_plan_without_dead_men_has_all_nodes() -> None:
+    with remedied("without-dead-men") as (_, announced):
+        assert announced.isdisjoint(NODES)
+
+
+# By day, the plan above stands for the first case, with test_the_consent_can_allow_a_cut_without_dead_men.
+@pytest.mark.parametrize("remedy", [pytest.param("without-dead-men", marks=pytest.mark.night), "isolation"])
+def test_each_remedy_for_bmcs_that_the_nodes_cannot_reach_proves_all_nodes(remedy: str) -> None:
+    with remedied(remedy) as (site, announced):
         assert announced == gaps_of(site, ordered_run(site))
-        assert announced.isdisjoint(nodes)
+        assert announced.isdisjoint(NODES)
 
 
 def test_only_the_own_faults_that_the_plan_listed_are_granted() -> None:

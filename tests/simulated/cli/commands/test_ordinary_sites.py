@@ -17,9 +17,11 @@ import pytest
 
 from pytest_pveha.inventory import load
 from pytest_pveha.inventory.power import controls
+from tests.proof.generated.first_nights import LIMIT
 from tests.simulated.cli.commands.cli_kit import Shell
 from tests.simulated.cli.commands.new_user import add_consent
 from tests.simulated.cli.commands.test_init import INSIDE, Somebody, typed, undescribed
+from tests.support import warm_start
 
 SITES = Path(__file__).parent / "sites"
 REAL = "my-site.yml"
@@ -153,8 +155,10 @@ def rehearsed(shell: Shell, stated: Stated, *selection: str) -> dict[str, str]:
 
     assert shell.pveha("simulate", REAL).code == 0
     assert controls(load(shell.place / COPY).model) == controls(load(shell.place / REAL).model)
-    run = shell.begin("run", COPY, "--pveha-scope", "covering", *selection)
-    output = "".join(run.communicate())
+    words = ["run", COPY, "--pveha-scope", "covering", *selection]
+    environment = shell.environment | warm_start.IN_PROCESS
+    run = warm_start.run("pytest_pveha", words, env=environment, cwd=shell.place, limit=LIMIT)
+    output = run.output
     assert run.returncode == bool(stated.unready), output
 
     ids = {test["id"] for test in planned}

@@ -15,9 +15,11 @@ from tests.support.one_run import gaps_of, init
 from tests.support.renewed_site import ACCEPTANCE, add_ha_guest, newest_record, real_outage, update
 from tests.support.signer import vouched_for
 from tests.support.spared_site import crashes, moves
+from tests.support.warm_start import Ended
 
 pytestmark = pytest.mark.slow
 
+JOB = (*ACCEPTANCE, "--if-due")
 NODES = {"pve1", "pve2", "pve3"}
 
 
@@ -65,19 +67,32 @@ def test_a_whole_acceptance_can_still_be_ordered(site: LastingSite) -> None:
     assert {evacuation["node"] for evacuation in plan["emptied"]} == NODES
 
 
-def test_a_new_container_is_named_with_its_command_and_another_node_takes_the_turn(site: LastingSite) -> None:
-    site.call(add_ha_guest, 103, 104, "pve1")
-    before = len(site.truth)
-    ended = site.type(*ACCEPTANCE, "--if-due", limit=LIMIT)
-    truth = site.truth[before:]
-    for part in ended.output.split("= acceptance record ="):
-        assert "pct set 104 --tags pveha-restart" in " ".join(part.split()), ended.output
-    assert ({node for node, _ in deaths(truth)}, set(moves(truth))) == ({"pve2"}, {102})
-    assert (ended.returncode, gaps_of(site, ended)) == (6, {"ct:104", "restore", "restore:ct:104"}), ended.output
-    assert stood_for(site) == {"pve1": ["pve2"], "pve2": [], "pve3": ["pve2"]}
+class TestAfterANewContainer:
+    @pytest.fixture(scope="class")
+    @staticmethod
+    def job(accepted: LastingSite) -> Iterator[tuple[Ended, list[dict[str, Any]]]]:
+        """The first job after an update and a new container, and what the simulator has recorded meanwhile."""
+        with accepted.branch():
+            accepted.call(update)
+            accepted.call(add_ha_guest, 103, 104, "pve1")
+            before = len(accepted.truth)
+            yield accepted.type(*JOB, limit=LIMIT), accepted.truth[before:]
 
+    def test_it_is_named_with_its_command_and_another_node_takes_the_turn(self, accepted: LastingSite, job) -> None:
+        ended, truth = job
+        for part in ended.output.split("= acceptance record ="):
+            assert "pct set 104 --tags pveha-restart" in " ".join(part.split()), ended.output
+        assert ({node for node, _ in deaths(truth)}, set(moves(truth))) == ({"pve2"}, {102})
+        gaps = gaps_of(accepted, ended)
+        assert (ended.returncode, gaps) == (6, {"ct:104", "restore", "restore:ct:104"}), ended.output
+        assert stood_for(accepted) == {"pve1": ["pve2"], "pve2": [], "pve3": ["pve2"]}
 
-JOB = (*ACCEPTANCE, "--if-due")
+    def test_the_shipped_job_fails_for_as_long_as_the_record_has_a_gap(self, accepted: LastingSite, job) -> None:
+        """The first job makes a run, and the second has nothing to do. Released jobs have the option."""
+        first, _ = job
+        assert first.returncode == 6
+        with accepted.branch():
+            assert accepted.type(*JOB, "--pveha-fail-on=incomplete", limit=LIMIT).returncode == 6
 
 
 def outages(site: LastingSite) -> list[tuple[list[str], list[str]]]:
@@ -109,21 +124,31 @@ def test_the_job_names_a_real_outage_once_and_the_record_keeps_it(accepted: Last
         assert outages(accepted) == [(["pve2"], [])]
 
 
-def test_a_missed_rto_reopens_the_guest_although_a_record_was_written_without_the_logs(accepted: LastingSite) -> None:
+@pytest.fixture
+def after_long_outage(accepted: LastingSite) -> Iterator[LastingSite]:
+    """Its newest record was written without the logs."""
     with accepted.branch():
         accepted.call(real_outage, "pve2", 720)
         accepted.type("acceptance", SITE, "--no-connect", limit=LIMIT)
-        ((nodes, missed),) = outages(accepted)
-        assert ("pve2" in nodes, "vm:102" in missed) == (True, True)
-        assert not newest_record(accepted)["completeness"]["complete"]
-        assert (is_computed_again(accepted), accepted.type("due", SITE).returncode) == (True, 1)
-        ended = accepted.type(*JOB, limit=LIMIT)
-        assert (ended.returncode, "due: " in ended.output) == (0, True), ended.output
-        assert newest_record(accepted)["completeness"]["complete"]
+        yield accepted
 
 
-def test_the_shipped_job_fails_for_as_long_as_the_record_has_a_gap(site: LastingSite) -> None:
-    """The first job makes a run, and the second has nothing to do. Released jobs have the option."""
-    site.call(add_ha_guest, 103, 104, "pve1")
-    assert site.type(*JOB, limit=LIMIT).returncode == 6
-    assert site.type(*JOB, "--pveha-fail-on=incomplete", limit=LIMIT).returncode == 6
+def test_a_missed_rto_reopens_the_guest_although_a_record_was_written_without_the_logs(
+    after_long_outage: LastingSite,
+) -> None:
+    site = after_long_outage
+    ((nodes, missed),) = outages(site)
+    assert ("pve2" in nodes, "vm:102" in missed) == (True, True)
+    assert not newest_record(site)["completeness"]["complete"]
+    assert (is_computed_again(site), site.type("due", SITE).returncode) == (True, 1)
+
+
+# By day, test_one_job_repeats_both_the_boot_and_the_failover stands for it, with
+# test_a_missed_rto_in_a_real_outage_reopens_the_guest_until_it_is_tested_again.
+@pytest.mark.night
+def test_the_job_then_proves_the_guest_again(after_long_outage: LastingSite) -> None:
+    site = after_long_outage
+    outages(site)
+    ended = site.type(*JOB, limit=LIMIT)
+    assert (ended.returncode, "due: " in ended.output) == (0, True), ended.output
+    assert newest_record(site)["completeness"]["complete"]

@@ -37,18 +37,21 @@ def commands(done: Done) -> list[str]:
     return [line.strip() for line in done.lines if "apt-get install" in line]
 
 
+@pytest.mark.usefixtures("in_process")
 def test_one_command_installs_all_that_faults_and_test_guests_need(shell: Shell) -> None:
     simulator = {**STOCK, "nodes": [{"name": "pve2", "missing_tools": ["busybox", "tc", "nft"]}]}
     done = shell.pveha("check", written(shell, simulator, test_guests={"ids": [9100, 9139]}))
     assert (done.code, commands(done)) == (1, ["apt-get install busybox ipmitool iproute2"]), done.out
 
 
+@pytest.mark.usefixtures("in_process")
 def test_a_program_for_faults_that_are_not_granted_is_not_needed(shell: Shell) -> None:
     consent = {**WITHOUT_TRIALS["consent"], "faults": ["network", "guest"], "clean_stops": []}
     done = shell.pveha("check", written(shell, STOCK, consent=consent))
     assert (done.code, commands(done)) == (0, []), done.out
 
 
+@pytest.mark.usefixtures("in_process")
 def test_ways_to_the_bmcs_and_free_vmids_are_asked(shell: Shell) -> None:
     backup = {"storage": "pbs1", "restore": {"ids": [107, 107], "storage": "local-lvm"}}
     simulator = {"defects": ["bmcs-unreachable-from-nodes"], "guests": [{"id": "vm:107", "ha": False}]}
@@ -60,6 +63,7 @@ def test_ways_to_the_bmcs_and_free_vmids_are_asked(shell: Shell) -> None:
     assert "only some tests will be refused" in done.lines[-1]
 
 
+@pytest.mark.usefixtures("in_process")
 def test_the_plan_refuses_only_the_tests_that_need_the_program(shell: Shell) -> None:
     done = shell.pveha("plan", "-v", written(shell, STOCK), "--preset", "quick")
     assert done.code == 1

@@ -55,6 +55,8 @@ def test_a_node_is_not_rebooted_if_its_new_packages_would_rename_a_nic():
         assert not [event for event in here.truth if event["kind"] == "dead"]
 
 
+# By day, test_if_due_skips_only_what_is_known_to_be_current stands for it, with the kept seeds 114 and 2044.
+@pytest.mark.night
 @pytest.mark.usefixtures("in_process")
 def test_an_update_takes_one_node_and_days_later_only_those_that_are_due(shop):
     (shop.here.folder / "updated-pve3").touch()
@@ -133,6 +135,9 @@ def test_the_fence_of_a_repaired_node_is_announced_and_happens(in_process):
         assert "the fence" in shop.rows["pve1"]["proof"]
 
 
+# By day, test_a_node_is_rebooted_only_after_its_command_has_succeeded stands for it, with
+# test_a_continuation_begins_with_the_failed_node_even_if_nothing_is_pending and the kept seeds 114 and 5029.
+@pytest.mark.night
 @pytest.mark.usefixtures("in_process")
 def test_after_a_failed_command_nothing_reboots_and_continue_skips_what_is_done(shop):
     fails_second = ("sh", "-c", "touch updated-{node}; echo {node} >> calls; test $(wc -l < calls) != 2")
