@@ -284,7 +284,9 @@ ANSWERS: dict[str, Point] = {
     "restore_unlocks": _point("whether a guest that was restored is unlocked", "guest"),
     "failed_units": _point("the systemd units that have failed in the guest", "guest"),
     "listening_ports": _point("the TCP ports that programs in the guest list as listening", "guest"),
-    "floating_in_guest": _point("the addresses that keepalived has added to the guest for now", "guest"),
+    "floating_in_guest": _point("the addresses that keepalived or a person has added to the guest for now", "guest"),
+    "mounted_in_guest": _point("the paths at which the guest has mounted further disks for now", "guest"),
+    "named_at_boot": _point("the addresses and paths in the files that the guest's boot reads", "guest"),
     "application_error": _point("why a client in the guest, such as pg_isready, fails; empty: it succeeds", "guest"),
     # monitoring
     "alert_conditions": _point("what the monitoring's rules find now: pairs of a rule's name and a node's or guest's"),

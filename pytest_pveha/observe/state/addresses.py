@@ -1,7 +1,9 @@
 """The addresses of guests before a run's first fault, and those that DHCP has given them since."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from ipaddress import IPv4Interface, IPv6Interface, ip_interface
+from itertools import product
 
 from pytest_pveha.base.errors import SiteError
 from pytest_pveha.handles.guests.guest import Guest
@@ -45,6 +47,47 @@ def floated_away(before: Cards, now: Cards) -> list[str]:
     return sorted(gone)
 
 
+def not_replaced(before: Cards, now: Cards) -> list[str]:
+    """Return the addresses that a guest has lost on these NICs, unless DHCP has given it as many others there."""
+    present = {address.ip for addresses in now.values() for address in addresses}
+    former = {address.ip for addresses in before.values() for address in addresses}
+    lost = []
+    for mac, version in product({mac for _, mac in before}, (4, 6)):
+        gone = [address for address in _lasting(before, mac, version) if address.ip not in present]
+        new = [address for address in _lasting(now, mac, version) if address.ip not in former]
+        if len(gone) > len(new):
+            networks = {address.network for address in new}
+            lost += [address for address in gone if address.network not in networks] or gone
+    return sorted({str(address.ip) for address in lost})
+
+
+def _lasting(cards: Cards, mac: str, version: int) -> list[IPv4Interface | IPv6Interface]:
+    """Return a NIC's addresses, without those that a system makes up. People choose short IPv6 addresses."""
+    lasting = []
+    for (_, own_mac), addresses in cards.items():
+        for address in addresses if own_mac == mac else ():
+            is_made_up = address.is_link_local or (address.version == 6 and address.packed[8:12] != bytes(4))
+            if address.version == version and not is_made_up:
+                lasting.append(address)
+    return lasting
+
+
+def as_rows(cards: Cards) -> list[tuple[str, str, str]]:
+    """Return the addresses as an ``OfferLine`` has them."""
+    rows = []
+    for (name, mac), addresses in cards.items():
+        rows += [(name, mac, str(address)) for address in addresses]
+    return sorted(rows)
+
+
+def as_cards(rows: Iterable[tuple[str, str, str]]) -> Cards:
+    cards: Cards = {}
+    for name, mac, address in rows:
+        with suppress(ValueError):  # a damaged address
+            cards = {**cards, (name, mac): frozenset({*cards.get((name, mac), ()), ip_interface(address)})}
+    return cards
+
+
 class Addresses:
     """The addresses that the probed guests had before the first fault of a run, and the changes since."""
 
@@ -57,7 +100,7 @@ class Addresses:
         """Each change in words, for the report."""
         site = observer.site
         for guest in site.guests:
-            if _hosts(guest) and guest.sid in places and site.cluster.proxmox:
+            if probed_hosts(guest) and guest.sid in places and site.cluster.proxmox:
                 with suppress(SiteError):
                     self._cards[guest.sid] = site.cluster.cards(guest.sid, places[guest.sid])
 
@@ -75,13 +118,15 @@ class Addresses:
         site = self._observer.site
         sid = guest.sid
         cards = site.cluster.cards(sid, node)
-        address_by_host = {host: address_of(guest.moved.get(host, host)) for host in _hosts(guest)}
+        address_by_host = {host: address_of(guest.moved.get(host, host)) for host in probed_hosts(guest)}
         replacements = {
             old: new for old in address_by_host.values() if (new := successor(old, self._cards[sid], cards))
         }
         if not replacements:
             return {}
-        probed_addresses = {address_of(other.moved.get(host, host)) for other in site.guests for host in _hosts(other)}
+        probed_addresses = {
+            address_of(other.moved.get(host, host)) for other in site.guests for host in probed_hosts(other)
+        }
         if probed_addresses.intersection(replacements.values()):  # another guest would answer there
             return {}
         # its configuration names an IP address, so that is static: stop following it
@@ -97,7 +142,7 @@ class Addresses:
         return replacements
 
 
-def _hosts(guest: Guest) -> list[str]:
+def probed_hosts(guest: Guest) -> list[str]:
     """Return the hosts of the guest's probes, as the inventory names them."""
     return [
         *(probe.host for probe in (*guest.probes, *guest.slow_ports)),

@@ -13,6 +13,7 @@ from typing import Final
 from pytest_pveha.sim.world.guest_services import SESSION, Unit, containers, first_dynamic_port, sockets, units
 from pytest_pveha.sim.world.model import Guest
 lazy from pytest_pveha.sim.world.core import Core
+lazy from pytest_pveha.sim.world.network import Network
 
 _FIRST_INODE: Final = 20000
 _LAST_DYNAMIC_PORT: Final = 60999
@@ -82,6 +83,26 @@ def processes(world: Core, guest: Guest) -> str:
     for pid, (name, group) in enumerate(running, _SESSION_PID):
         rows.append(f"/proc/{pid}/stat:{pid} ({name}) S 1 {'0 ' * 17}100 0\n/proc/{pid}/cgroup:0::/{group}\n")
     return "".join(rows)
+
+
+def addresses(world: Core, guest: Guest) -> str:
+    """Return the lines of ``ip -o -4 address``."""
+    added: tuple[str, ...] = world.points.ask("floating_in_guest", (), guest)
+    all_addresses = [f"{Network.guest_address(guest.vmid)}/16", *(f"{address}/32" for address in added)]
+    lifetime = "valid_lft forever preferred_lft forever"
+    return "".join(f"2: eth0    inet {address} scope global eth0\\       {lifetime}\n" for address in all_addresses)
+
+
+def mounts(world: Core, guest: Guest) -> str:
+    """Return the source, path and type of each file system, as our ``grep`` prints them."""
+    paths = ["/", *world.points.ask("mounted_in_guest", (), guest)]
+    return "".join(f"/proc/1/mounts:/dev/sda{number} {path} ext4 \n" for number, path in enumerate(paths, 1))
+
+
+def named_at_boot(world: Core, guest: Guest, names: Sequence[str]) -> str:
+    """Return what our search of the guest's files prints."""
+    named = world.points.ask("named_at_boot", (), guest)
+    return "".join(f"{name}\n" for name in names if name in named) + "searched\n"
 
 
 def inspect_containers(world: Core, guest: Guest) -> str:

@@ -58,7 +58,12 @@ def run(world: Core, guest: Guest, words: Sequence[str]) -> tuple[int, str, str]
         case ["ss", *_]:
             return 0, guest_listings.ss(world, guest), ""
         case ["/bin/sh", "-c", script] if script.startswith("ss "):
-            return 0, guest_listings.ss(world, guest) + guest_listings.processes(world, guest), ""
+            listings = (guest_listings.ss, guest_listings.addresses, guest_listings.mounts, guest_listings.processes)
+            return 0, "".join(listing(world, guest) for listing in listings), ""
+        case ["/bin/sh", "-c", script] if script.endswith("/proc/1/mounts"):
+            return 0, guest_listings.mounts(world, guest), ""
+        case ["/bin/sh", "-c", script, _, names] if "/etc/fstab" in script:
+            return 0, guest_listings.named_at_boot(world, guest, names.splitlines()), ""
         case ["docker", "ps", *_]:
             return 0, "".join(f"{name}\n" for name in guest_services.containers(world, guest)), ""
         case ["docker", "container", "inspect", *_]:
