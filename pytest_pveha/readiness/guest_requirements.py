@@ -31,9 +31,11 @@ GUARDS.add(UNCONFIRMED_SHARE.name)
 LEFT_DEVICE = define(
     "device-stays-behind",
     "{subject} would start on another node without a device that it has now",
-    "Give that node such a device too, unless the guest works without it",
+    "Give that node such a device too, keep the guest off it with a strict HA rule, or remove the line if the guest "
+    "works without the device",
     "warning",
 )
+GUARDS.add(LEFT_DEVICE.name)
 
 
 @check_of_nodes(

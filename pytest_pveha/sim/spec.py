@@ -224,7 +224,15 @@ class GuestSpec:
 
     @property
     def uses(self) -> int:
-        """The bytes that it takes on its node. A VM's cache fills its memory; a container's is only a limit."""
+        """The bytes that it takes on its node. Windows, a PCI device and huge pages take all of a VM's memory."""
+        for key, value in self.settings:
+            if key.startswith(("hostpci", "hugepages")) or (key == "ostype" and value.startswith("w")):
+                return self.memory_bytes
+        return self.own_count
+
+    @property
+    def own_count(self) -> int:
+        """The bytes in use, as it counts them. A VM's cache fills its memory; a container's is only a limit."""
         usual = self.memory_bytes * (90 if self.kind == "vm" else 25) // 100
         return min(self.memory_bytes, self.used_bytes or usual)
 

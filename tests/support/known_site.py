@@ -72,7 +72,8 @@ class KnownSite(SiteSurvey):
         memory = {node: (used[node] + self.free_memory.get(node, 0), used[node]) for node in self.online}
         state = FailoverState(ha, running, memory, self._hardware, reserve=lambda node: (0, 0))
         storages = {"zfs": Defined("zfs", "zfspool", False, frozenset())}
-        state = dataclasses.replace(state, storages=lambda: storages)
+        one_gpu = dict.fromkeys(self.online, ("0000:3b:00.0",))
+        state = dataclasses.replace(state, storages=lambda: storages, mappings=lambda kind: {"gpu": one_gpu})
         return SimpleNamespace(ha=ha, state=state, online=self.online, read_hardware=lambda sids: {})
 
     def _hardware(self, sid: str) -> Hardware:

@@ -25,7 +25,9 @@ class GuestRow:
     """The operation that locks it: ``backup``, ``migrate``, ``clone`` …; empty if none does."""
     template: bool = False
     used: int = field(default=0, compare=False)
-    """The bytes of its memory that are in use; 0 if that isn't reported."""
+    """The bytes of its memory that are in use; 0 if that isn't reported. A balloon driver gives the VM's own count."""
+    on_node: int = field(default=0, compare=False, kw_only=True)
+    """The bytes of a VM on its node, without swapped and shared pages; 0 before Proxmox VE 9."""
     cpus: float = field(default=0.0, compare=False)
     tags: tuple[str, ...] = field(default=(), compare=False)
     """In lower case."""
@@ -77,6 +79,7 @@ def parse_guest(row: JsonObject) -> GuestRow:
         lock=row.word("lock", ""),
         template=row.truth("template", False),
         used=round(row.number("mem", 0)),
+        on_node=round(row.number("memhost", 0)),
         cpus=row.number("maxcpu", 0),
         tags=tuple(re.findall(r"[^;,\s]+", tags)),
         pool=str(row.values.get("pool") or ""),

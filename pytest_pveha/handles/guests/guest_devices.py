@@ -89,6 +89,16 @@ class GuestNic(NamedTuple):
         return given if given > 1 else 0
 
 
+class DeviceUse(NamedTuple):
+    """A setting that gives a VM a PCI or USB device of its node."""
+
+    kind: str
+    mapping: str
+    """Empty if it names the device in ``host``."""
+    host: str
+    is_mediated: bool
+
+
 @dataclass(frozen=True, slots=True)
 class Drive:
     """A disk or medium of a guest."""
@@ -164,6 +174,8 @@ class Hardware:
     """Those that are connected to a bridge."""
     gateways: frozenset[tuple[str, str]] = field(default=frozenset(), compare=False)
     """Each gateway that its configuration or its cloud-init names, after the bridge on which it lies."""
+    lxc_targets: tuple[str, ...] = field(default=(), compare=False)
+    """The paths in a container at which its lines ``lxc.mount.entry`` mount something."""
     system: System = field(default_factory=System, compare=False)
     config: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
     """The settings that this was read from."""
@@ -172,6 +184,31 @@ class Hardware:
     def late_mounts(self) -> int:
         """How many of its disks wait after a crash before they mount."""
         return sum(drive.mounts_late for drive in self.drives)
+
+    @property
+    def device_uses(self) -> list[DeviceUse]:
+        uses = []
+        for key, value in self.config.items():
+            if _DEVICE.fullmatch(key):
+                options = options_of(value)
+                kind = _KINDS[key.rstrip("0123456789")]
+                uses.append(DeviceUse(kind, options.get("mapping", ""), main_value(value, "host"), "mdev" in options))
+        return uses
+
+    @property
+    def boots_with_all_memory(self) -> bool:
+        """Whether the VM takes its whole configured memory when it starts, however little it uses later.
+
+        Windows writes to all of it (virtio-win/kvm-guest-drivers-windows, issue 964), VFIO pins it for a PCI device,
+        and huge pages are preallocated (qemu-server 9.2.26, Memory.pm, print_mem_object).
+        """
+        is_windows = self.config.get("ostype", "").startswith("w")  # Helpers.pm, windows_version
+        return is_windows or bool(self.huge_pages or any(use.kind == "pci" for use in self.device_uses))
+
+    @property
+    def may_share_memory(self) -> bool:
+        """Whether other processes may map the VM's memory, as virtiofsd does (Memory.pm, print_mem_object)."""
+        return any(kind == "dir" for kind, _ in self.mapped) or "memory-backend" in self.config.get("args", "")
 
     @property
     def node_drives(self) -> list[Drive]:
@@ -301,9 +338,16 @@ def _parsed(settings: tuple[tuple[str, str], ...], raw: tuple[tuple[str, str], .
         links=_link_mtus(connected),
         nics=connected,
         gateways=frozenset(_gateways(config)),
+        lxc_targets=tuple(_lxc_targets(raw)),
         system=_system(config),
         config=config,
     )
+
+
+def _lxc_targets(raw: Iterable[tuple[str, str]]) -> Iterator[str]:
+    for key, value in raw:
+        if key == "lxc.mount.entry" and len(fields := value.split()) > 1:
+            yield re.sub(r"^/var/lib/lxc/\d+/rootfs", "", fields[1]).replace(r"\040", " ")
 
 
 def _start_files(config: Mapping[str, str], drives: Iterable[Drive]) -> dict[str, str]:

@@ -10,6 +10,9 @@ from typing import Literal
 from pytest_pveha.handles.node import Node
 from pytest_pveha.terms.tasks import START_ALL
 
+MOST_DELAY = 300.0
+"""Most seconds by which a node delays its ``startall`` (pve-manager 9.2.11, NodeConfig.pm, startall-onboot-delay)."""
+
 _TASK = re.compile(r"^<\S+> (starting|end) task (UPID:\S+)", re.MULTILINE)
 
 

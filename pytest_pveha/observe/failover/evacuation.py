@@ -364,8 +364,31 @@ def _with_restarts(
     """
     candidates = {sid: plan.moves[sid] for sid in sorted(allowed.intersection(plan.moves))}
     not_restarted = _against_restarts(facts, candidates, plan.together, alike)
+    not_restarted |= _too_large_to_boot(facts, plan.moves, [sid for sid in candidates if sid not in not_restarted])
     restarts = tuple(sid for sid in candidates if sid not in not_restarted)
     return replace(plan, restarts=restarts, not_restarted=not_restarted)
+
+
+def _too_large_to_boot(facts: MobilityFacts, moves: Mapping[str, str], restarts: Sequence[str]) -> dict[str, str]:
+    """Return VM → why it must migrate live, for those of ``restarts`` that fit on their target only as they run now."""
+    guests = facts.state.guests
+    free = free_memory(facts.state.memory)
+    booting = list[str]()
+    reasons = {}
+
+    def size(sid: str) -> int:
+        return needs(guests[sid]) if sid in booting else needs_to_move(guests[sid], facts.held_memory)
+
+    for sid in restarts:
+        target = moves[sid]
+        arriving = [other for other in moves if moves[other] == target]
+        if not facts.hardware(sid).boots_with_all_memory or sum(needs(guests[one]) for one in arriving) <= free[target]:
+            continue
+        booting.append(sid)
+        if sum(map(size, arriving)) > free[target]:
+            booting.remove(sid)
+            reasons[sid] = f"it takes all its memory when it boots, and {target} lacks that"
+    return reasons
 
 
 def _against_restarts(

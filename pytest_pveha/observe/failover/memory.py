@@ -47,6 +47,7 @@ class Memory:
     running: Mapping[str, str]
     hardware: Callable[[str], Hardware | None]
     reserve: Callable[[str], tuple[int, int] | None]
+    held: Callable[[str], int | None]
 
     def knows(self, nodes: Collection[str]) -> bool:
         """Return whether the size of each of these nodes is known."""
@@ -66,8 +67,13 @@ class Memory:
         ``coming`` has each arriving guest's possible nodes. Ballooning, KSM or swap may make room, or not. Any of the
         guests that share a node may be the one that suffers, so each gets the whole shortfall.
         """
+        if not self._lacking({sid: needs(self.guests[sid]) for sid in coming}, coming):  # that needs no request
+            return {}
+        sizes = {sid: needs_to_boot(self.guests[sid], self.hardware(sid), self.held) for sid in coming}
+        return self._lacking(sizes, coming)
+
+    def _lacking(self, sizes: Mapping[str, int], coming: Coming) -> dict[str, int]:
         free = {node: max(0, total - used) for node, (total, used) in self.nodes.items()}
-        sizes = {sid: self.guests[sid].used or needs(self.guests[sid]) for sid in coming}
         bytes_by_node_set: Counter[frozenset[str]] = Counter()
         for sid, nodes in coming.items():
             bytes_by_node_set[frozenset(nodes)] += sizes[sid]
@@ -165,6 +171,19 @@ class Memory:
 def needs(guest: GuestRow) -> int:
     """Return the bytes that a guest needs. A container's memory is only a limit, so it needs what it uses now."""
     return guest.memory if GuestId.of(guest.sid).is_vm else guest.used
+
+
+def needs_to_boot(guest: GuestRow, hardware: Hardware | None, held: Callable[[str], int | None]) -> int:
+    """Return the bytes that a guest takes on a node on which it boots: what it holds now, if that is known and enough.
+
+    Args:
+        held: returns the bytes that a VM's process holds; None if we can't tell.
+    """
+    if not GuestId.of(guest.sid).is_vm or hardware is None or hardware.boots_with_all_memory:
+        return needs(guest)
+    if guest.on_node and not hardware.may_share_memory:
+        return min(guest.memory, max(guest.on_node, guest.used))  # only its own count has the swapped pages
+    return min(guest.memory, held(guest.sid) or guest.memory)
 
 
 def needs_to_move(guest: GuestRow, held: Callable[[str], int]) -> int:

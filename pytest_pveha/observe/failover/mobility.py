@@ -11,7 +11,7 @@ from pytest_pveha.handles.cluster.migration_preconditions import Preconditions
 from pytest_pveha.handles.guests import machine_types
 from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
 from pytest_pveha.handles.guests.guest_volumes import ConfiguredVolume
-from pytest_pveha.observe.failover.model import FailoverState
+from pytest_pveha.observe.failover.model import FailoverState, taken_device
 from pytest_pveha.observe.failover.obstacles import EJECT, MoveObstacle, left_behind, obstacles
 from pytest_pveha.terms.autostart import how_to_start_at_boot
 from pytest_pveha.terms.guest_id import GuestId
@@ -75,6 +75,9 @@ class MobilityFacts(Protocol):
     def addresses(self, node: str, bridge: str) -> frozenset[str]:
         """Return the node's own addresses on that bridge."""
 
+    def unseen_bridges(self, sid: str) -> Sequence[str]:
+        """Return the guest's bridges that no test guest may try, and on which no probe would show it respond."""
+
     def is_runner(self, sid: str) -> bool:
         """Return whether the tests run in that guest."""
 
@@ -125,6 +128,16 @@ def against_relocation(facts: MobilityFacts, sid: str, node: str) -> Iterator[Mo
         if facts.has_port(node, bridge):
             yield MoveObstacle(f"its bridge {bridge} is isolated on {home}, but leads to the outside on {node}")
     yield from _lost_routing(facts, sid, node)
+    if taken := taken_device(state, sid, node):
+        yield MoveObstacle(taken)
+    for bridge in facts.unseen_bridges(sid):
+        yield untried_bridge(bridge)
+
+
+def untried_bridge(bridge: str) -> MoveObstacle:
+    """Return the obstacle of a guest on an avoided bridge. Its provider or switch may block it on other nodes too."""
+    why = f"test_guests.avoid_bridges keeps us from trying {bridge}, and we wouldn't see it lose that network"
+    return MoveObstacle(why, "give it a probe that reaches it there, or let test guests join that bridge")
 
 
 def against_stop(facts: MobilityFacts, sid: str) -> Iterator[MoveObstacle]:
@@ -148,7 +161,7 @@ def against_boot(facts: MobilityFacts, sid: str) -> Iterator[MoveObstacle]:
 def would_stay_down(units: Collection[str]) -> MoveObstacle:
     """Return the obstacle of a guest in which these services run, which nothing starts at boot."""
     names = sorted(units)
-    return MoveObstacle(f"its next boot wouldn't start {', '.join(names)}", how_to_start_at_boot(names))
+    return MoveObstacle(f"its next boot would come up without {', '.join(names)}", how_to_start_at_boot(names))
 
 
 def neighbours(facts: MobilityFacts, sid: str) -> frozenset[str]:

@@ -9,7 +9,8 @@ from pytest_pveha.handles.cluster import ha_homes
 from pytest_pveha.handles.cluster.cluster import GuestRow, HaService
 from pytest_pveha.handles.guests.guest_devices import Hardware
 from pytest_pveha.handles.storage.storages import Defined
-from pytest_pveha.observe.failover.memory import Memory
+from pytest_pveha.observe.failover import devices
+from pytest_pveha.observe.failover.memory import Coming, Memory
 from pytest_pveha.observe.failover.obstacles import ServedNeed, missing_disks, taken_by_address, ties
 from pytest_pveha.observe.failover.placement import NOWHERE, HaState, RecoveryTarget, options, places
 from pytest_pveha.terms.guest_id import GuestId
@@ -44,12 +45,15 @@ class FailoverState:
     """Node → its version of pve-manager."""
     served: Callable[[str, Collection[str]], Sequence[ServedNeed]] = lambda sid, nodes: ()
     """Guest and nodes → what it needs of the storages that these nodes serve."""
-    left_data: Callable[[str, str], str | None] = lambda sid, node: None
-    """Guest and node → a folder whose data it would lack there, as a clause."""
+    left_behind: Callable[[str, str], str | None] = lambda sid, node: None
+    """Guest and node → a folder's data or a device without which it would start there, as a clause."""
     has_task: Callable[[str], bool | None] = lambda sid: False
     """Guest → whether a task is working on it."""
     lost_since_start: Callable[[str], str | None] = lambda sid: None
     """Guest → what its next start needs and even its own node no longer finds, as a clause."""
+    held_memory: Callable[[str], int | None] = lambda sid: None
+    """VM → the bytes that its process holds."""
+    mappings: devices.Mappings = lambda kind: {}
 
     @cached_property
     def running(self) -> dict[str, str]:
@@ -106,6 +110,8 @@ class GuestOutcome:
     """The bytes by which the free memory of its new node falls short. Then we can't tell whether it starts."""
     hangs_on: tuple[str, ...] = ()
     """Those of its ``nodes`` on which its start waits in vain for a disk, and holds one of HA's workers meanwhile."""
+    taken_device: str = ""
+    """Why one of its ``options`` may have no mapped device left for it, as a clause."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,11 +160,36 @@ def _moved(state: FailoverState, loss: LostParts) -> dict[str, GuestOutcome]:
     if loss.halts:  # HA doesn't act after this loss
         return {}
     allowed = options(ha, gone)
-    return {
+    outcomes = {
         sid: _placed(state, loss, sid, place, allowed[sid] | place.nodes)
         for sid, place in places(ha, gone).items()
         if sid in state.running
     }
+    recovered = {sid: outcome.options for sid, outcome in outcomes.items() if outcome.home in loss.nodes}
+    return outcomes | {sid: _with_devices(state, outcomes[sid], recovered) for sid in recovered}
+
+
+def _with_devices(state: FailoverState, guest: GuestOutcome, coming: Coming) -> GuestOutcome:
+    """Return the outcome as uncertain if the guest may find a mapped device taken, also by one that arrives with it."""
+    why = next(filter(None, (taken_device(state, guest.sid, node, coming) for node in guest.options)), "")
+    if why and guest.fate == "restarts":
+        return replace(guest, fate="cannot-start", certain=False, why=why, taken_device=why)
+    return replace(guest, taken_device=why)
+
+
+def taken_device(state: FailoverState, sid: str, node: str, coming: Coming | None = None) -> str | None:
+    """Return why that node may have no mapped device left for the guest, beside its own guests and those ``coming``."""
+    hardware = state.hardware(sid)
+    if hardware is None or not hardware.mapped:
+        return None
+
+    def neighbours() -> dict[str, Hardware | None]:
+        sids = {other for other, home in state.running.items() if home == node}
+        sids.update(other for other, nodes in (coming or {}).items() if node in nodes)
+        sids -= {sid, *state.ha.rivals.get(sid, ())}
+        return {other: state.hardware(other) for other in sorted(sids, key=_by_number) if GuestId.of(other).is_vm}
+
+    return next(devices.taken(hardware, node, state.mappings, neighbours), None)
 
 
 def _placed(
@@ -247,7 +278,7 @@ def start_trouble(state: FailoverState, sid: str, home: str, node: str) -> Start
         return StartTrouble(why, is_final=_is_tied(state, sid, home))
     hardware = state.hardware(sid)
     doubts = taken_by_address(hardware, node) if hardware else iter(())
-    doubt = state.left_data(sid, node) or next(doubts, None)
+    doubt = state.left_behind(sid, node) or next(doubts, None) or taken_device(state, sid, node)
     return StartTrouble(doubt, certain=False) if doubt else None
 
 
@@ -304,7 +335,7 @@ def _with_memory(
 def memory_of(state: FailoverState, gone: Collection[str] = ()) -> Memory:
     """Return the memory of the other nodes, with the guests that run there."""
     sizes = {node: size for node, size in state.memory.items() if node not in gone}
-    return Memory(sizes, state.guests, state.running, state.hardware, state.reserve)
+    return Memory(sizes, state.guests, state.running, state.hardware, state.reserve, state.held_memory)
 
 
 def _by_number(sid: str) -> tuple[int, str]:

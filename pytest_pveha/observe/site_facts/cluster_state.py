@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache, cached_property, partial
 
@@ -11,6 +12,7 @@ from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.cluster.cluster import MAX_WORKERS, GuestRow, Manager, Membership, NodeLoad, QuorumDevice
 from pytest_pveha.handles.cluster.ha_config import Rules
 from pytest_pveha.handles.cluster.tasks import RecentTask
+from pytest_pveha.handles.guests import guest_process
 from pytest_pveha.handles.guests.guest_devices import Hardware
 from pytest_pveha.handles.nodes.zfs_cache import without_cache
 from pytest_pveha.handles.site import Site
@@ -119,8 +121,8 @@ class ClusterState:
         """The facts from which the failover model predicts."""
         return FailoverState(
             self.ha, self.guests, self.memory, self.hardware, lambda: self.storages, self._replica_nodes, self._reserve,
-            self._lacks, cache(self.site.versions), self._served, self._left_data, self._has_task,
-            self._lost_since_start,
+            self._lacks, cache(self.site.versions), self._served, self._left_behind, self._has_task,
+            self._lost_since_start, self._held_memory,
         )  # fmt: skip
 
     def failover(self, loss: LostParts) -> Mapping[str, GuestOutcome]:
@@ -333,6 +335,14 @@ class ClusterState:
             self._reserves[node] = self.optional(lambda: self.site.cluster.memory_reserve(node), without)
         return self._reserves.get(node)
 
+    def _held_memory(self, sid: str) -> int | None:
+        home = self.running.get(sid, "")
+        if home not in self.site.nodes or not self.site.nodes[home].has_shell:
+            return None
+        with suppress(SiteError):  # its configured size counts then
+            return self._needs.once(guest_process.held_memory, self.site.nodes[home], sid)
+        return None
+
     def _lacks(self, sid: str, node: str) -> str | None:
         """Return the first thing besides disks that the guest would miss on that node; None if none is known."""
         return self._first(self._missing, sid, node)
@@ -345,17 +355,19 @@ class ClusterState:
         vanished = self._needs.vanished(hardware, home, self.storages)
         return map(str, against_start(vanished, self._needs.missing(hardware, home, node)))
 
-    def _left_data(self, sid: str, node: str) -> str | None:
+    def _left_behind(self, sid: str, node: str) -> str | None:
         return self._first(self._left_or_unread, sid, node)
 
     def _left_or_unread(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
-        """Yield the folders whose data the guest may lack on that node. One that we couldn't compare is among them."""
+        """Yield the data and devices that the guest may lack on that node. What we couldn't compare is among them."""
         try:
-            yield from self._needs.left_data(hardware, home, node)
+            yield from self._needs.left_behind(hardware, home, node)
         except SiteError:
             self.unknown[_NO_FILES] = None
             if folders := [used.path for used in hardware.all_paths if used.data]:
                 yield f"we couldn't read whether {node} has its data in {listed(folders)}"
+            if devices := [used.path for used in hardware.all_paths if used.optional and not used.data]:
+                yield f"we couldn't read whether {node} has {listed(devices)}"
 
     def _missing(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
         if self.optional(lambda: self._needs.hidden_mappings(hardware), _NO_MAPPINGS):

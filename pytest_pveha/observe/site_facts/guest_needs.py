@@ -55,18 +55,19 @@ class Needs:
         return [(kind, name) for kind, name in sorted(hardware.mapped) if name not in self.once(mapped, kind)]
 
     def troubles(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
-        """Yield a clause for each reason why the guest wouldn't start on that node, or would lack its data there."""
+        """Yield a clause for each reason why the guest wouldn't start on that node, or would lack something there."""
         yield from self.missing(hardware, home, node)
-        yield from self.left_data(hardware, home, node)
+        yield from self.left_behind(hardware, home, node)
 
     def missing(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
         """Yield a clause for each thing that the guest needs, and wouldn't find on that node. SSH is asked last."""
         if home in self._site.nodes and node in self._site.nodes:
             yield from (f"it needs {what}, missing on {node}" for what in self._lacking(hardware, home, node))
 
-    def left_data(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
-        """Yield a clause for each folder whose data the guest would lack on that node, or may lack, if it starts."""
-        return (left.why for left in self.left_folders(hardware, home, node))
+    def left_behind(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
+        """Yield a clause for each folder's data and each device that the guest may lack on that node, if it starts."""
+        yield from (left.why for left in self.left_folders(hardware, home, node))
+        yield from self.left_devices(hardware, home, node)
 
     def left_folders(self, hardware: Hardware, home: str, node: str) -> Iterator[LeftData]:
         """Yield each folder that isn't known to have the same data on that node."""

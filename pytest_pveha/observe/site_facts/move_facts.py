@@ -12,8 +12,9 @@ from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
 from pytest_pveha.handles.guests.guest_volumes import ConfiguredVolume
 from pytest_pveha.handles.network import underlying_nics
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.failover.model import FailoverState
+from pytest_pveha.observe.failover.model import FailoverState, taken_device
 from pytest_pveha.observe.offers import read_not_enabled
+from pytest_pveha.observe.site_facts import avoided_bridges
 from pytest_pveha.observe.site_facts.bmc_identity import own_marks
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.guest_needs import Needs
@@ -105,6 +106,9 @@ class MoveFacts:
         """Yield what the guest has now, and wouldn't find on that node. Data on its node's own disk doesn't count."""
         yield from self._needs.missing(self.hardware(sid), self._home(sid), node)
         yield from self._needs.lost_shares(self.hardware(sid), self._home(sid), node)
+        yield from self._needs.left_devices(self.hardware(sid), self._home(sid), node)
+        if why := taken_device(self.state, sid, node):
+            yield why
 
     def features(self, node: str) -> frozenset[str]:
         return self._once(self._site.cluster.processor, node)[1]
@@ -123,6 +127,12 @@ class MoveFacts:
 
     def addresses(self, node: str, bridge: str) -> frozenset[str]:
         return self._once(underlying_nics.wiring, self._site.nodes[node]).addresses_on(bridge)
+
+    def unseen_bridges(self, sid: str) -> list[str]:
+        return self._once(self._unseen_bridges, sid)
+
+    def _unseen_bridges(self, sid: str) -> list[str]:
+        return avoided_bridges.without_probe(self._site, sid, self._home(sid), self.hardware(sid))
 
     def is_runner(self, sid: str) -> bool:
         guest = {sid: self._cluster.guests[sid]}

@@ -8,7 +8,7 @@ from functools import partial
 from itertools import pairwise
 
 from pytest_pveha.base.clock import SECOND, heed_interrupt
-from pytest_pveha.base.errors import EvidenceError, PreflightRefused, PvehaError, StopAsked, Unrecorded
+from pytest_pveha.base.errors import EvidenceError, PreflightRefused, PvehaError, SiteError, StopAsked, Unrecorded
 from pytest_pveha.base.passes import one_pass
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.logbook.journal import of_kind
@@ -34,13 +34,13 @@ from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.staging.moves import maintenance
 from pytest_pveha.staging.moves.changes import Moved, Stopped, Unproven
 from pytest_pveha.staging.moves.downtime_limit import DowntimeLimit
-from pytest_pveha.staging.moves.emptying import depart, hold_settings, who_brought
+from pytest_pveha.staging.moves.emptying import depart, hold_settings, keep_stopped_guests_off, who_brought
 from pytest_pveha.staging.moves.guarded_moves import SETTLES, GuardedMoves
 from pytest_pveha.staging.moves.held_settings import Held
 from pytest_pveha.staging.moves.move_watch import SELDOM
 from pytest_pveha.staging.moves.mover import SHOWS
 from pytest_pveha.staging.moves.open_changes import OpenChanges
-from pytest_pveha.staging.moves.undo import recover, require_undone, restore_production, start_stopped
+from pytest_pveha.staging.moves.undo import recover, require_undone, restore_onboot, restore_production, start_stopped
 from pytest_pveha.staging.trials.received_frames import lost_by_move
 from pytest_pveha.staging.trials.trial import PlannedTrial
 from pytest_pveha.staging.trials.trial_run import CarryAlone
@@ -351,6 +351,18 @@ class Stage:
             raise self._refusals[node]
         self._on_change(self._moves_ended)
 
+    def before_boot(self, nodes: Collection[str]) -> None:
+        """Keep the stopped guests of these nodes from starting with them. Raises PreflightRefused if that fails."""
+        if not self._site.cluster.proxmox:
+            return
+        try:
+            has_changed = keep_stopped_guests_off(self._changes, set(nodes) - self._inventory.never_touch)
+        except SiteError as error:
+            reason = replace(PRODUCTION_THERE, remedy="Switch `onboot` off for that guest, and repeat the test")
+            raise refusal(reason, "a stopped guest may start with its node", details=str(error)) from error
+        if has_changed:
+            self._on_change()
+
     @property
     def not_emptied(self) -> Set[str]:
         """The nodes that this run has given up emptying."""
@@ -641,7 +653,10 @@ class Stage:
             dirty: healing has already waited in vain, so no node is waited for again.
         """
         try:
-            self._return_production(within=0.0 if dirty else self._inventory.model.objectives.settle)
+            within = 0.0 if dirty else self._inventory.model.objectives.settle
+            if self._evacuation is None:
+                restore_onboot(self._changes, within)
+            self._return_production(within)
             self._final_check()
         finally:
             leftovers = self._guests.remove_all()

@@ -154,10 +154,10 @@ def node_entry(facts: NodeFacts, node: Node) -> dict[str, Any]:
 
 def guest_memory(facts: NodeFacts, guest: Guest, *, running: bool) -> dict[str, int]:
     """Return the guest's use of memory, by its own count and by its node's. A container has only the first."""
-    uses = guest.spec.uses if running else 0
+    own_count = guest.spec.own_count if running else 0
     if not versions.has(facts.world.spec.version, versions.HOST_MEMORY):
-        return {"mem": uses}
-    return {"mem": uses, "memhost": uses if guest.kind == "vm" else 0}
+        return {"mem": own_count}
+    return {"mem": own_count, "memhost": guest.spec.uses if running and guest.kind == "vm" else 0}
 
 
 def _storage_resource(facts: NodeFacts, node: Node) -> dict[str, Any]:

@@ -151,7 +151,19 @@ class GuestActs:
             return f"start failed: {trouble}"
         if guest.kind == "vm" and not self._has_memory(node, guest):
             return "start failed: QEMU exited with code 1: cannot set up guest memory 'pc.ram': Cannot allocate memory"
+        if mapping := self._used_up_mapping(node, guest):
+            return f"could not find a free device for '{mapping}'"
         return self._world.points.ask("start_error", "", guest, node) or None
+
+    def _used_up_mapping(self, node: Node, guest: Guest) -> str:
+        """Return the VM's setting whose mapped PCI device another VM has (qemu-server 9.2, PCI.pm). Nodes have one."""
+        for key, value in guest.spec.settings:
+            if not (key.startswith("hostpci") and value.startswith("mapping=")) or "mdev=" in value:
+                continue
+            for other in self._world.guests.values():
+                if node.name in other.processes and any(value == setting for _, setting in other.spec.settings):
+                    return key
+        return ""
 
     def _has_memory(self, node: Node, guest: Guest) -> bool:
         """Return whether the node has enough memory for the VM beside what its guests use.

@@ -23,9 +23,6 @@ from pytest_pveha.terms.placement import Placement
 AGAIN = 60.0
 """Seconds between two requests for one guest."""
 
-ONBOOT_DELAY = 300.0
-"""Most seconds by which a node delays its ``startall`` (pve-manager 9.2.11, NodeConfig.pm, startall-onboot-delay)."""
-
 SHUTDOWNS = 5
 """How often a guest is asked to shut down: it may ignore that while it boots. Then it is left running."""
 
@@ -159,7 +156,7 @@ class GuestsWithoutHa:
             self._onboot_deadlines.pop(name, None)
             return state != system.STOPPING
         if (progress := start_all.state(node)) == "not begun":
-            return self._onboot_deadlines.setdefault(name, self._clock.deadline(ONBOOT_DELAY)).expired()
+            return self._onboot_deadlines.setdefault(name, self._clock.deadline(start_all.MOST_DELAY)).expired()
         return progress == "ended"
 
     def _differing(self, node: str, now: dict[str, Placement]) -> Iterator[tuple[str, Placement]]:

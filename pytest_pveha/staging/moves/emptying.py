@@ -3,18 +3,20 @@
 Only the guests that make room on a target are shut down before the moves.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from itertools import groupby
 
 from pytest_pveha.base.clock import SECOND, heed_interrupt
 from pytest_pveha.base.errors import PreflightRefused, printable
 from pytest_pveha.observe.failover.evacuation import Evacuation
+from pytest_pveha.observe.failover.mobility import untried_bridge
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts import avoided_bridges
 from pytest_pveha.staging.moves.changes import Stopped
 from pytest_pveha.staging.moves.failback import with_versions
 from pytest_pveha.staging.moves.first_arp import before_shutdown, shows_its_boot
 from pytest_pveha.staging.moves.guarded_moves import GuardedMoves, MoveTrouble
-from pytest_pveha.staging.moves.held_settings import hold, to_hold
+from pytest_pveha.staging.moves.held_settings import hold, onboot_of_stopped, to_hold
 from pytest_pveha.staging.moves.mover import SHOWS, Goal, Mover
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.planned_moves import PlannedMove
@@ -38,6 +40,17 @@ def hold_settings(changes: OpenChanges, evacuation: Evacuation) -> None:
         hold(site, setting)
 
 
+def keep_stopped_guests_off(changes: OpenChanges, nodes: Collection[str]) -> bool:
+    """Switch ``onboot`` off for the stopped guests of nodes that may boot. Return whether there were any."""
+    site = changes.observer.site
+    settings = onboot_of_stopped(site, nodes)
+    changes.open(*settings)
+    heed_interrupt(site.clock)
+    for setting in settings:
+        hold(site, setting)
+    return bool(settings)
+
+
 def depart(guarded_moves: GuardedMoves, evacuation: Evacuation, may_go: Callable[[], None]) -> None:
     """Move the node's guests away, and shut down those that can't move. ``may_go`` raises if the run is to end.
 
@@ -58,6 +71,7 @@ def depart(guarded_moves: GuardedMoves, evacuation: Evacuation, may_go: Callable
     if evacuation.elsewhere:
         require(_make_room(guarded_moves, evacuation, may_go))
     moves = _prepare_running(guarded_moves, evacuation, dict(evacuation.moves))
+    require(_unseen_on_avoided_bridges(observer, moves))
     restarts = []
     for move in moves:  # a restart proves nothing unless we see the VM boot
         if move.sid in evacuation.restarts and shows_its_boot(observer, move.sid, node, move.liveness):
@@ -68,6 +82,19 @@ def depart(guarded_moves: GuardedMoves, evacuation: Evacuation, may_go: Callable
         require(restart(guarded_moves, move, may_go))
     staying = _prepare_running(guarded_moves, evacuation, dict.fromkeys(evacuation.staying, node))
     require(_shut_down_in_order(guarded_moves, staying, may_go))
+
+
+def _unseen_on_avoided_bridges(observer: Observer, moves: Sequence[PlannedMove]) -> MoveTrouble:
+    """Return the guests that the plan lets move because of a probe, which doesn't respond now."""
+    site = observer.site
+    reasons = {}
+    for move in moves:
+        if move.liveness.by_network or not avoided_bridges.named(site):
+            continue
+        if bridges := avoided_bridges.used_by(site, site.cluster.hardware(move.sid, move.source)):
+            why = untried_bridge(bridges[0])
+            reasons[move.sid] = f"{move.sid} stays on {move.source}, because no probe responds, {why}"
+    return MoveTrouble(failed=reasons)
 
 
 def _not_shut_down(evacuation: Evacuation, errors: Mapping[str, str]) -> PreflightRefused:

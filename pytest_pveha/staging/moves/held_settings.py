@@ -1,9 +1,10 @@
-"""The settings that would bring guests back to an emptied node too early. A run changes them, and restores them."""
+"""The settings that would move or start guests at the wrong time. A run changes them, and restores them."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 
 from pytest_pveha.base.errors import SiteError
+from pytest_pveha.base.passes import in_parallel
 from pytest_pveha.handles.cluster.cluster import Rules
 from pytest_pveha.handles.cluster.ha_homes import rightful, together
 from pytest_pveha.handles.shell import ShellLine, all_of, each_of, piped, quote
@@ -20,11 +21,13 @@ _RESOURCE = "/cluster/ha/resources/"
 _GROUP = "/cluster/ha/groups/"
 _OPTIONS = "/cluster/options"
 _NODES = "/nodes/"
+_LOCKS_THAT_START = ("", "backup", "suspended")
+"""Any other lock keeps a guest from starting, and us from changing it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """One key under a path of the API has another value while a node is emptied."""
+    """One key under a path of the API has another value while a node is emptied or tested."""
 
     path: str
     key: str
@@ -32,7 +35,7 @@ class Held:
     """Empty if it wasn't set."""
     during: str
     node: str
-    """The emptied node; empty for a test guest's setting."""
+    """That node; empty for a test guest's setting."""
     protects: bool = False
     """Whether only this setting keeps HA from moving production to a node that is harmful, unproven or older."""
     versions: str = ""
@@ -102,9 +105,26 @@ def to_hold(site: Site, evacuation: Evacuation) -> tuple[Held, ...]:
         is_off_by_default = key == "onboot" and not before
         if before != during and not is_off_by_default:
             settings.append(Held(path, key, before, during, node, members=" ".join(_members(rules, path))))
+    settings += [setting for setting in onboot_of_stopped(site, [node]) if setting.sid not in evacuation.kept]
     if _REBALANCING_ON in (crs := scheduling(site)):
         settings.append(rebalancing_off(crs, node))
     return tuple(settings)
+
+
+def onboot_of_stopped(site: Site, nodes: Collection[str]) -> list[Held]:
+    """Return the settings with which the stopped guests of these nodes stay off when their node boots. Only reads.
+
+    The boot would start each guest with ``onboot`` that HA doesn't manage (see ``handles.nodes.start_all``).
+    """
+    cluster = site.cluster
+    stopped = {}
+    for sid, row in sorted(cluster.guests().items()):
+        if row.node in nodes and row.status == "stopped" and not row.template and row.lock in _LOCKS_THAT_START:
+            stopped[sid] = row.node
+    wanted = cluster.wanted() if stopped else {}
+    without_ha = [sid for sid in stopped if wanted.get(sid, "ignored") == "ignored"]
+    onboot = in_parallel(without_ha, lambda sid: cluster.starts_at_boot(sid, stopped[sid]))
+    return [Held(_config(sid, stopped[sid]), "onboot", "1", "0", stopped[sid]) for sid in without_ha if onboot[sid]]
 
 
 def scheduling(site: Site) -> str:

@@ -13,6 +13,7 @@ from pytest_pveha.base.clock import SECOND
 from pytest_pveha.base.errors import CantTell, HealFailed, NotMet, SiteError
 from pytest_pveha.base.passes import one_pass
 from pytest_pveha.handles.cluster.cluster import GuestRow
+from pytest_pveha.handles.nodes import start_all, system
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.kinds import ChangeLine
 from pytest_pveha.observe.answer import Answer, no, yes
@@ -93,9 +94,17 @@ def restore_production(
         if accept:
             _accept(changes, changes.of(Stopped))
         _recheck_silent(changes)
-        _release_settings(changes)
+        _release_settings(changes, changes.of(Held))
         with _trying(changes, []):
             guarded_moves.restarts.await_boots()
+
+
+def restore_onboot(changes: OpenChanges, within: float) -> None:
+    """Restore ``onboot`` of the stopped guests of nodes that weren't emptied. ``within`` is for an offline node."""
+    if settings := [setting for setting in changes.of(Held) if setting.key == "onboot"]:
+        with changes.undoing():
+            _await_nodes(changes, within)
+            _release_settings(changes, settings)
 
 
 def recover(guarded_moves: GuardedMoves) -> None:
@@ -532,11 +541,28 @@ def _is_retired(site: Site, row: GuestRow, since: float) -> bool:
     )
 
 
-def _release_settings(changes: OpenChanges) -> None:
-    """Restore the held settings, the newest first, apart from those that still protect guests."""
+def _await_start_all(observer: Observer, name: str) -> None:
+    """Wait until a booting node has chosen the guests that it starts. It joins the cluster before that."""
+    node = observer.site.nodes[name]
+
+    def has_chosen(_: Observer) -> Answer:
+        is_early = system.state(node) == system.STARTING and start_all.state(node) != "ended"
+        return no("it is still booting") if is_early else yes("")
+
+    if name in observer.site.cluster.online_nodes():  # otherwise the undo fails, and says why
+        with suppress(NotMet, CantTell):
+            condition = Condition(f"{name} has started its guests", has_chosen)
+            wait_until(condition, start_all.MOST_DELAY + RETRY, observer, every=5.0)
+
+
+def _release_settings(changes: OpenChanges, settings: Sequence[Held]) -> None:
+    """Restore these settings, the newest first, apart from those that still protect guests."""
     observer = changes.observer
+    for node in sorted({setting.node for setting in settings if setting.key == "onboot"}):
+        with _trying(changes, []):
+            _await_start_all(observer, node)
     released = []
-    for setting in reversed(changes.of(Held)):
+    for setting in reversed(settings):
         with _trying(changes, [setting]):
             is_needed = setting.protects and any(isinstance(change, Moved | Unproven) for change in changes)
             if is_needed and is_held(observer.site, setting):

@@ -44,7 +44,7 @@ class WayHome:
             yield from (obstacle.why for obstacle in against_boot(self._facts, row.sid))
         else:
             yield from self._lost_features(row)
-        yield from self._lack_of_memory(row)
+        yield from self._lack_of_memory(row, restarts=restarts)
 
     def _lost_storages(self, row: GuestRow) -> Iterator[str]:
         """Yield the guest's storages that aren't active at home. One that our token can't see is no obstacle."""
@@ -65,7 +65,7 @@ class WayHome:
         if lost := sorted(inherited & self._facts.features(row.node) - self._facts.features(self._home)):
             yield f"it uses its node's CPU, and {self._home} lacks features of {row.node} ({', '.join(lost)})"
 
-    def _lack_of_memory(self, row: GuestRow) -> Iterator[str]:
+    def _lack_of_memory(self, row: GuestRow, *, restarts: bool) -> Iterator[str]:
         """Yield an obstacle if the guest doesn't fit at all. We keep no reserve, as the node may have had none."""
         if self._home not in self._memory:
             raise SiteError(f"{self._home} doesn't report its memory")
@@ -73,8 +73,10 @@ class WayHome:
         if used + sum(map(memory.needs, (*self._returning, row))) <= total:
             return
         free = max(0, total - used - sum(map(self._holds, self._returning)))
-        if self._holds(row) > free:
-            yield f"it needs {gib(self._holds(row))} of memory, and {self._home} has {gib(free)} left"
+        takes_all = restarts and self._facts.hardware(row.sid).boots_with_all_memory
+        needed = memory.needs(row) if takes_all else self._holds(row)
+        if needed > free:
+            yield f"it needs {gib(needed)} of memory, and {self._home} has {gib(free)} left"
 
     @cached_property
     def _memory(self) -> Mapping[str, tuple[int, int]]:

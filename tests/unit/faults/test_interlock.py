@@ -247,6 +247,15 @@ def test_a_guest_that_cannot_start_protects_its_node_if_the_gate_did_not_judge_i
     assert objections(replace(tied, checked=frozenset({"vm:102"})), ONE) == []
 
 
+def test_a_guest_whose_mapped_device_may_be_taken_protects_its_node() -> None:
+    """The gate doesn't count the users of a device."""
+    gpu = {"hostpci0": "mapping=gpu"}
+    alone = replace(HEALTHY, configured={"vm:102": gpu}, checked=frozenset({"vm:102"}))
+    assert objections(alone, ONE) == []
+    shared = replace(alone, configured=dict.fromkeys(HEALTHY.guests, gpu))
+    assert Wanted("guest-cannot-start", "vm:102").among(objections(shared, ONE))
+
+
 def test_a_guest_that_starts_but_cannot_migrate_home_protects_its_node_too() -> None:
     tied = replace(HEALTHY, configured={"vm:102": {"usb0": "host=067b:2303"}})
     assert Wanted("guest-cannot-return", "vm:102").among(objections(tied, ONE))

@@ -178,6 +178,7 @@ CANNOT_START = objection(
     "HA may move {subject} of {node} to a node on which it can't start",
     "Move its disks to shared storage, or keep it on suitable nodes with a strict HA rule",
 )
+FREE_A_DEVICE = "Add a device to that mapping, stop its other user, or keep the guest off that node with an HA rule"
 CANNOT_RETURN = objection(
     "guest-cannot-return",
     "HA would move {subject} of {node} to another node, and we couldn't migrate it back",
@@ -210,6 +211,8 @@ def takeover(survey: GuestSurvey, reach: Reach) -> Objections:
             yield RULED_OUT(why=f"{sid} is only built for one failure, and may not work on {', '.join(unsafe)}")
         elif outcome.fate == "no-memory":
             yield NO_MEMORY(sid, outcome.why, node=outcome.home)
+        elif outcome.taken_device:
+            yield CANNOT_START(sid, outcome.taken_device, node=outcome.home).advising(FREE_A_DEVICE)
         # readiness checks judge the inventory's guests (``checked``), and the rule ``replicas`` those without a replica
         elif outcome.fate == "cannot-start" and sid not in survey.checked and not _lacking_replica(survey, outcome):
             yield CANNOT_START(sid, outcome.why, node=outcome.home)

@@ -7,12 +7,14 @@ import pytest
 from pytest_pveha.handles.cluster.cluster import HaService
 from pytest_pveha.handles.cluster.migration_preconditions import Preconditions
 from pytest_pveha.handles.guests.guest_devices import hardware
-from pytest_pveha.observe.failover.evacuation import Evacuation, evacuation
+from pytest_pveha.observe.failover.evacuation import Allowance, Evacuation, evacuation
 from pytest_pveha.observe.failover.model import FailoverState, suitable
 from tests.unit.observe.failover.test_model import APART, GIB, NODES, ON_ZFS, ONE_ON_EACH, RING, cluster
 
 
-def emptying(state: FailoverState, targets=NODES, reserved: int = 0) -> Evacuation:
+def emptying(
+    state: FailoverState, targets=NODES, reserved: int = 0, held: int = 0, restarts: tuple[str, ...] = ()
+) -> Evacuation:
     """Empty n1 of a cluster whose nodes are alike, and about which only the state says anything."""
     facts = SimpleNamespace(
         state=state,
@@ -20,13 +22,25 @@ def emptying(state: FailoverState, targets=NODES, reserved: int = 0) -> Evacuati
         hardware=state.hardware,
         lacks=lambda sid, node: filter(None, [state.lacks(sid, node)]),
         preconditions=lambda sid: Preconditions(),
-        held_memory=lambda sid: state.guests[sid].memory,
+        held_memory=lambda sid: held or state.guests[sid].memory,
         is_runner=lambda sid: False,
         needed=lambda sids: {},
         not_enabled=lambda sid: (),
+        unseen_bridges=lambda sid: (),
         **dict.fromkeys(("volumes", "pending", "vanished", "machines", "private_bridges"), lambda name: frozenset()),
     )
-    return evacuation(facts, "n1", dict.fromkeys(targets, reserved), {"vm:9100"})
+    allowed = Allowance(restarts=frozenset(restarts))
+    return evacuation(facts, "n1", dict.fromkeys(targets, reserved), {"vm:9100"}, alike=NODES, allowed=allowed)
+
+
+@pytest.mark.parametrize(
+    ("system", "taken", "restarts"), [("win11", 30, False), ("win11", 10, True), ("l26", 30, True)]
+)
+def test_a_vm_restarts_only_where_its_boot_has_room(system: str, taken: int, restarts: bool) -> None:
+    memory = dict.fromkeys(NODES, (64 * GIB, taken * GIB))
+    state = cluster({"vm:101": "n1"}, gib=40, memory=memory, hardware=lambda sid: hardware({"ostype": system}))
+    emptied = emptying(state, held=8 * GIB, restarts=("vm:101",))
+    assert (list(emptied.moves), bool(emptied.restarts)) == (["vm:101"], restarts)
 
 
 def test_guests_spread_by_free_memory_and_test_guests_stay() -> None:

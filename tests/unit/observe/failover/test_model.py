@@ -29,7 +29,10 @@ def cluster(homes: dict[str, str], *rules: dict[str, str], gib: int = 4, used: i
     """Three nodes with 64 GiB and no swap."""
     services = {sid: HaService("started", node, True) for sid, node in homes.items()}
     configured = Rules({f"r{number}": rule for number, rule in enumerate(rules)}, None, {sid: {} for sid in homes})
-    guests = {sid: GuestRow(sid, "", node, "running", None, gib * GIB, used=used * GIB) for sid, node in homes.items()}
+    guests = {
+        sid: GuestRow(sid, "", node, "running", None, gib * GIB, used=used * GIB, on_node=used * GIB)
+        for sid, node in homes.items()
+    }
     ha = HaState(dict.fromkeys(NODES, Load(Size())), services, configured)
     memory = (64 * GIB, 0)
     state = FailoverState(
@@ -161,6 +164,34 @@ def test_only_memory_in_use_can_lack(count: int, gib: int, used: int, taken: int
     assert {(one.fate, one.certain, one.why, one.lacks_memory) for one in outcomes} == {
         ("restarts", True, "", lacks * GIB)
     }
+
+
+@pytest.mark.parametrize(
+    ("config", "on_node", "process", "needs"),
+    [
+        pytest.param({}, 30, None, 30, id="its process holds more"),
+        pytest.param({}, 2, None, 8, id="swapped"),
+        pytest.param({}, 0, 30, 30, id="Proxmox VE 8"),
+        pytest.param({}, 0, None, 40, id="unknown"),
+        pytest.param({"virtiofs0": "logs"}, 1, 30, 30, id="shared pages"),
+        pytest.param({"ostype": "win11"}, 9, 9, 40, id="Windows"),
+        pytest.param({"hostpci0": "mapping=gpu"}, 9, 9, 40, id="PCI"),
+        pytest.param({"hugepages": "2"}, 1, 40, 40, id="huge pages"),
+    ],
+)
+def test_a_vm_needs_more_than_its_balloon_driver_reports(
+    config: dict[str, str], on_node: int, process: int | None, needs: int
+) -> None:
+    memory = dict.fromkeys(NODES, (64 * GIB, 60 * GIB))
+    state = cluster({"vm:101": "n1"}, RING, gib=40, used=8, memory=memory, hardware=lambda sid: hardware(config))
+    guests = {"vm:101": replace(state.guests["vm:101"], on_node=on_node * GIB)}
+    state = replace(state, guests=guests, held_memory=lambda sid: process and process * GIB)
+    assert failover(state, N1)["vm:101"].lacks_memory == (needs - 4) * GIB
+
+
+def test_no_process_is_read_if_the_configured_sizes_fit() -> None:
+    state = cluster(ONE_ON_EACH, held_memory=pytest.fail)
+    assert failover(state, N1)["vm:101"].lacks_memory == 0
 
 
 def test_the_fullest_node_counts_if_ha_has_a_choice() -> None:
