@@ -161,7 +161,7 @@ def against_boot(facts: MobilityFacts, sid: str) -> Iterator[MoveObstacle]:
 def would_stay_down(units: Collection[str]) -> MoveObstacle:
     """Return the obstacle of a guest in which these services run, which nothing starts at boot."""
     names = sorted(units)
-    return MoveObstacle(f"its next boot would come up without {', '.join(names)}", how_to_start_at_boot(names))
+    return MoveObstacle(f"its next boot wouldn't start {', '.join(names)}", how_to_start_at_boot(names))
 
 
 def neighbours(facts: MobilityFacts, sid: str) -> frozenset[str]:
