@@ -126,7 +126,7 @@ def _of_settings(config: Mapping[str, str]) -> Iterator[HostPath]:
 
 def _numbered_keys(config: Mapping[str, str], prefix: str) -> list[str]:
     """Return the settings that consist of ``prefix`` and a number, such as ``dev0`` and ``dev1``."""
-    return sorted(key for key in config if re.fullmatch(rf"{prefix}\d+", key))
+    return sorted(filter(re.compile(rf"{prefix}\d+").fullmatch, config))
 
 
 def _container_devices(config: Mapping[str, str]) -> Iterator[HostPath]:
@@ -169,7 +169,7 @@ def _numbers(text: str) -> set[int]:
 
 def _words(arguments: str) -> list[str]:
     try:
-        return shlex.split(arguments)
+        return shlex.split(arguments) if arguments else []  # few guests have any, and shlex is slow to set up
     except ValueError:  # PVE doesn't start such a guest anywhere
         return []
 

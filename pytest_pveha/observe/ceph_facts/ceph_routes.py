@@ -41,9 +41,13 @@ class RoutedNetwork:
 
     def cut_by(self, lost: Collection[str]) -> Iterator[NodePair]:
         """Yield each pair of a user and an OSD host that reach each other only through the ``lost`` nodes."""
+        hosts = self.osd_hosts.difference(lost)
         for user in self.users.difference(lost):
+            behind_others = hosts.difference(self.neighbours.get(user, ()), [user])
+            if not behind_others:  # as on any switch, where the search would take long with many nodes
+                continue
             unreachable = self._reached(user, without=()) - self._reached(user, without=lost)
-            for host in unreachable & self.osd_hosts.difference(lost):
+            for host in unreachable & behind_others:
                 yield NodePair(*sorted((user, host)))
 
     def _reached(self, start: str, without: Collection[str]) -> set[str]:
