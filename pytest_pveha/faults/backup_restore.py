@@ -37,8 +37,9 @@ from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.copies import Original, RestoredCopy, age, can_respond, has_tag, original, restore_failed
 from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.failover.model import LostParts
+from pytest_pveha.observe.network_ports import PortSearch
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.offers import Offer, read_offer
+from pytest_pveha.observe.offers import Offer, own_probes, read_offer
 from pytest_pveha.observe.site_facts.backups import Listed, backups_with, find_own, stated_size, storage_for_copy
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.free_numbers import places, vacant
@@ -475,7 +476,16 @@ def copy_of(
         copy = replace(choice.copy(made[-1]), offer=offer, cards=cards)
         if made[-1].bridges:
             copy = _connected(run.observer, copy, made[-1].closed, _known_hosts(choice))
-        yield copy
+        if not (copy.has_neighbour and offer.from_network):
+            yield copy
+            return
+        # only now has the consent allowed the restore
+        search = PortSearch(run.observer, choice.guest.sid, offer, cards)
+        search.begin()
+        try:
+            yield replace(copy, search=search)
+        finally:
+            search.end()
 
 
 def _own_bridges(observer: Observer, choice: Choice, tag: str) -> tuple[tuple[str, str, int, bool], ...]:
@@ -498,7 +508,7 @@ def _own_bridges(observer: Observer, choice: Choice, tag: str) -> tuple[tuple[st
 def _known_hosts(choice: Choice) -> set[str]:
     """Return where the copy may answer: the addresses in its configuration, and those of its original's probes."""
     guest = choice.guest
-    hosts = {probe.target for probe in (*guest.probes, *guest.slow_ports) if not probe.is_forwarded}
+    hosts = {probe.target for probe in own_probes([guest])}
     hosts.update(host.address for host in guest.hosts)
     return hosts | used_servers.configured(choice.contents.settings)
 

@@ -14,22 +14,24 @@ from pytest_pveha.handles.guests.agent import NO_AGENT, AgentAway, AgentForbids,
 from pytest_pveha.handles.guests.guest_containers import container_names
 from pytest_pveha.handles.guests.guest_sockets import TCP, Listening, linux_sockets, windows_sockets
 from pytest_pveha.handles.guests.guest_units import State, Unit, systemd_units, windows_services
+from pytest_pveha.handles.network.offered_ports import Reached
 from pytest_pveha.logbook.kinds import BootLine, Services
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, yes
 from pytest_pveha.observe.condition import Condition, ask, wait_until
+from pytest_pveha.observe.network_ports import AwaitedPorts
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offer_comparison import STEADY, Addresses, Comparison, Steadiness
 from pytest_pveha.observe.offers import GUEST_TIMEOUT, Offer
 from pytest_pveha.terms.autostart import containers_of, programs_among, units_among
 from pytest_pveha.terms.lists import listed, named_ports
 
-TryPorts = Callable[[Collection[int]], Collection[int]]
-"""Returns those of these TCP ports that respond from outside. Given none, it tries all."""
+TryPorts = Callable[[Collection[int]], Reached]
+"""Tries these TCP ports of a copy from outside."""
 
 SYSTEMD_APPEARS: Final = 60.0
 """Seconds after which a guest in which systemd still doesn't respond has another init system."""
 QUIET: Final = 120.0
-"""Seconds without a further port after which a boot is over, if we don't know which ports to expect."""
+"""Seconds without a further port after which Windows has booted, if no original tells which ports to expect."""
 GRACE: Final = 60.0
 """Seconds without a further service after which we stop waiting for what a healthy guest may lack."""
 CALMLY: Final = 5.0
@@ -55,10 +57,10 @@ class BootWatch:
     """Follows one boot of a guest, or of its restored copy.
 
     The boot has ended when systemd says so, if there is one, and the services of the offer run steadily and listen as
-    they did.
+    they did. That of a guest that runs none of our programs has ended when the last of its ports responds.
 
     Args:
-        try_ports: used for the ports that Docker or systemd holds, and if the guest runs none of our programs.
+        try_ports: used for the ports that Docker or systemd holds, and if the copy runs none of our programs.
             Otherwise its own list is better, because its firewall may hide its ports.
         copy: None if the guest itself boots. Its probes are then asked by others.
         quiet: see ``QUIET``.
@@ -84,6 +86,7 @@ class BootWatch:
         self._offer = offer
         self._try_ports = try_ports
         self._copy = copy
+        self._awaited = AwaitedPorts(observer, sid, offer) if copy is None and offer.has_network_ports else None
         self._quiet = quiet
         self._systemd_is_due = self._clock.deadline(SYSTEMD_APPEARS)
         self._why_mute = "" if has_agent else f"{sid} has no guest agent"
@@ -137,6 +140,11 @@ class BootWatch:
         return self._state in (*guest_system.BOOTED, *_UNFINISHED) or bool(self._last.open) or self._is_compared
 
     @property
+    def is_unheard(self) -> bool:
+        """Whether we listen for a production guest, and have never heard one of its addresses."""
+        return self._awaited is not None and self.answer.verdict == "no" and not self.was_seen
+
+    @property
     def has_ended(self) -> bool:
         """Whether its system was seen to finish the boot. Services may be missing all the same."""
         if not self.was_seen or self._state in _UNFINISHED or self.answer.verdict == "cant_tell":
@@ -159,6 +167,7 @@ class BootWatch:
             closed=sorted(last.closed),
             failed_units=failed,
             declared=self._is_compared and self._offer.declared,
+            from_network=self._is_compared and self._offer.from_network,
             failed_again=sorted(self._failed_again),
             probed=sorted(self._offer.probed),
             local=sorted(last.local),
@@ -180,6 +189,12 @@ class BootWatch:
         """Look until the boot has ended, for ``patience`` seconds at most."""
         with suppress(NotMet, CantTell):  # ``answer`` says how it ended
             wait_until(Condition(f"{who} has booted", lambda _: self.look()), patience, self._observer)
+        self.end()
+
+    def end(self) -> None:
+        """Send the production guest nothing more. Without this, our program goes on for a minute."""
+        if self._awaited:
+            self._awaited.end()
 
     def look(self) -> Answer:
         """Ask the guest once, unless nothing is due yet, and return the new ``answer``."""
@@ -204,6 +219,10 @@ class BootWatch:
     # --- reading
 
     def _ask(self) -> Answer:
+        if self._awaited:
+            return self._by_network(self._awaited.reached(self.node))
+        if self._try_ports and self._offer.has_network_ports:
+            return self._by_network(self._try_ports(self._offer.ports))
         if not self._why_mute:
             try:
                 return self._ask_inside(self._observer.site.inside(self._sid, self.node))
@@ -213,14 +232,9 @@ class BootWatch:
                 if NO_AGENT not in str(error):  # it may still be starting
                     raise
                 self._why_mute = str(error)
-        if self._try_ports is None:
+        if self._try_ports is None or not self._offer.ports:
             return never(self._why_mute)
-        accepting = set(self._try_ports(self._offer.ports))
-        self._responded |= accepting
-        found = self._with_units(None)
-        found.add_ports(self._offer.ports or accepting, accepting)
-        self._note(found, is_compared=bool(self._offer.ports))
-        return self._by_services()
+        return self._by_network(self._try_ports(self._offer.ports))
 
     def _ask_inside(self, inside: Inside) -> Answer:
         offer = self._offer
@@ -274,7 +288,7 @@ class BootWatch:
             found.open.update(listening.fixed_ports)
         self._note(found, is_compared=is_compared)
         if self._try_ports and (held := self._held_for_the_network):
-            responding = held.intersection(self._try_ports(held))
+            responding = held.intersection(self._try_ports(held).ports)
             self._responded |= responding
             if responding:
                 self._advanced_at = self._clock.now().mono
@@ -316,6 +330,17 @@ class BootWatch:
         return self._held - self._last.local
 
     # --- deciding
+
+    def _by_network(self, reached: Reached) -> Answer:
+        """Return whether the expected ports accept from outside. They aren't closed before we have found the guest."""
+        if self._offer.from_network and self._offer.sockets and not reached.addresses:
+            return no("none of its addresses responds")
+        self._responded |= reached.ports
+        found = self._with_units(None)
+        offer = self._offer if self._offer.from_network else replace(self._offer, sockets=frozenset())
+        found.add_network_ports(offer, reached, of_copy=self._copy is not None)
+        self._note(found, is_compared=True)
+        return self._by_services()
 
     def _by_systemd(self) -> Answer:
         """Return whether a Linux guest is back. After a unit has failed, we wait for no further service."""

@@ -10,7 +10,7 @@ from pytest_pveha.base.errors import NotMet, PreflightRefused, SiteError
 from pytest_pveha.base.passes import is_planning, once_per_pass
 from pytest_pveha.handles.backup import neighbour
 from pytest_pveha.handles.backup.backups import LOCKED, Backup
-from pytest_pveha.handles.backup.closed_network import ClosedBridges, connected_nics, joined, leaks, unplugged
+from pytest_pveha.handles.backup.closed_network import ClosedBridges, connected_nics, joined, leaks, port_of, unplugged
 from pytest_pveha.handles.backup.isolation import (
     EMPTY_DRIVE,
     addresses,
@@ -30,7 +30,9 @@ from pytest_pveha.handles.network.used_servers import Cards
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe import limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, yes
+from pytest_pveha.observe.changing_ports import awaited_ports, sweeps_for
 from pytest_pveha.observe.condition import Condition, expectation
+from pytest_pveha.observe.network_ports import PortSearch
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import Offer
 from pytest_pveha.terms.expectations import COPY_BOOTS, COPY_RUNS
@@ -98,6 +100,8 @@ class RestoredCopy:
     """Whether a check of its own compares its units and ports with the original's."""
     offer: Offer = field(default_factory=Offer, kw_only=True)
     """What the original offered before the restore."""
+    search: PortSearch | None = field(default=None, kw_only=True)
+    """Completes that offer, if the original runs none of our programs."""
     patience: float = 0.0
     """Seconds that each of these checks waits."""
     live: bool = False
@@ -394,12 +398,27 @@ def _refuse_silent(copy: RestoredCopy) -> NoReturn:
 
 
 def heard_from(observer: Observer, copy: RestoredCopy, wanted: Collection[int]) -> neighbour.Heard:
-    """Return what a copy answers in its own closed network. If no port is ``wanted``, all are tried."""
+    """Return what a copy answers in its own closed network. All ports of an offer from the network are wanted."""
     assert copy.has_neighbour
     assert copy.network is not None
     node = observer.site.nodes[copy.node]
     deadline = observer.site.clock.deadline(READ)
-    return neighbour.heard(node, copy.network, wanted, deadline, copy.offer.held_by_systemd)
+    offer = copy.offer
+    if offer.from_network:
+        return neighbour.heard(node, copy.network, awaited_ports(offer), deadline, swept=sweeps_for(offer))
+    return neighbour.heard(node, copy.network, wanted, deadline, offer.held_by_systemd)
+
+
+def with_found_ports(observer: Observer, copy: RestoredCopy) -> RestoredCopy:
+    """Return the copy with the offer of its finished search, and tell its neighbour the original's addresses."""
+    search = copy.search
+    assert search is not None
+    assert copy.network is not None
+    leases = {} if copy.cards else {port_of(copy.sid, nic): address for nic, address in search.leases.items()}
+    with observer.tolerating(f"the copy may get other addresses than {copy.of.sid}", SiteError):
+        node = observer.site.nodes[copy.node]
+        neighbour.expect(node, copy.network, search.addresses, leases, observer.site.clock.deadline(READ))
+    return replace(copy, offer=search.offer, search=None)
 
 
 def can_respond(sid: str, settings: Mapping[str, str]) -> bool:

@@ -7,6 +7,8 @@ from typing import Final, NamedTuple
 from pytest_pveha.base.clock import SECOND
 from pytest_pveha.handles.guests.guest_sockets import TCP, Listening, Socket
 from pytest_pveha.handles.guests.guest_units import Starts, State, Unit
+from pytest_pveha.handles.network.offered_ports import Reached
+from pytest_pveha.observe.changing_ports import awaited_ports, has_as_many
 from pytest_pveha.observe.offers import Offer, running_containers
 from pytest_pveha.terms.autostart import port_name
 from pytest_pveha.terms.grouping import grouped
@@ -55,10 +57,27 @@ class Comparison:
     def present(self) -> set[str]:
         return {*self.running, *(port_name(TCP, port) for port in self.open)}
 
-    def add_ports(self, expected: Collection[int], accepting: Collection[int]) -> None:
-        """Compare ports of which we know only the numbers."""
-        self.open.update(set(expected).intersection(accepting))
-        self.closed.update(set(expected).difference(accepting))
+    def add_network_ports(self, offer: Offer, now: Reached, *, of_copy: bool) -> None:
+        """Compare the ports that accept from outside. Each must do so on its former addresses that the guest still has.
+
+        Our restart has lost a port only if that is certain.
+        """
+        former_addresses = {socket.address for socket in offer.sockets}
+        keeps_an_address = not former_addresses.isdisjoint(now.addresses)
+        for port in awaited_ports(offer):
+            before = {socket.address for socket in offer.sockets if socket.port == port}
+            accepting = {address for address, open_port in now.sockets if open_port == port}
+            kept = before.intersection(now.addresses)
+            is_fixed = port in offer.ports
+            has_floated_away = keeps_an_address and not kept
+            if accepting and accepting >= kept:
+                self.open.add(port)
+            elif not is_fixed and has_as_many(offer, now.ports):
+                self.running.add("its changing ports")
+            elif of_copy or (is_fixed and before and not has_floated_away):
+                self.closed.add(port)
+            else:
+                self.unseen.add(port_name(TCP, port))
 
     def add_units(self, offer: Offer, units: Mapping[str, Unit], *, of_copy: bool) -> None:
         active = {name for name, unit in units.items() if unit.state in (State.RUNNING, State.DONE)}

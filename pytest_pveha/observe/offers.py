@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 from pytest_pveha.base.errors import AuthRefused, SiteError
 from pytest_pveha.base.passes import once_per_pass
 from pytest_pveha.handles.guests.agent import AgentAway, CannotRun, Inside
-from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.guests.guest import Guest, TcpProbe
 from pytest_pveha.handles.guests.guest_containers import DOCKER_UNITS, StartedBy, container_starts
 from pytest_pveha.handles.guests.guest_processes import Processes, read_processes
 from pytest_pveha.handles.guests.guest_sockets import (
@@ -54,6 +54,7 @@ class _StoredOffer(Shape):
     ports: Sequence[int] = ()
     idle_units: Sequence[str] | None = None
     declared: bool = False
+    from_network: bool = False
     probed: Sequence[int] = ()
     with_pages: Sequence[int] = ()
     sockets: Sequence[tuple[str, str, int, str]] = ()
@@ -75,7 +76,9 @@ class Offer:
     idle_units: frozenset[str] | None = None
     """Its systemd units that have failed or aren't active, such as a timer's job; None without systemd."""
     declared: bool = False
-    """Whether the ports are those of its probes, because we can't look into it."""
+    """Whether we know only the ports of its probes, although it may offer others."""
+    from_network: bool = False
+    """Whether it runs none of our programs. A ``PortSearch`` then adds the sockets that its node reaches."""
     probed: frozenset[int] = frozenset()
     """The ports of its probes in the inventory."""
     with_pages: frozenset[int] = frozenset()
@@ -100,9 +103,14 @@ class Offer:
     @property
     def is_from_inside(self) -> bool:
         """Whether the guest itself has told us."""
-        return not self.declared and (
-            bool(self.ports or self.units or self.named_containers) or self.idle_units is not None
-        )
+        if self.declared or self.from_network:
+            return False
+        return bool(self.ports or self.units or self.named_containers) or self.idle_units is not None
+
+    @property
+    def has_network_ports(self) -> bool:
+        """Whether a search has found the ports that stand for its services, or its probes name some."""
+        return self.from_network and not self.declared and bool(self.ports or self.sockets)
 
     @property
     def would_stay_down(self) -> frozenset[str]:
@@ -148,18 +156,32 @@ class Offer:
 
 
 def read_offer(observer: Observer, sid: str, node: str) -> Offer:
-    """Return what the guest offers now. If it runs none of our programs, that is the ports of its probes."""
+    """Return what the guest says that it offers now. If it can't tell us, that is the ports of its probes."""
     site = observer.site
     inside = observer.site.inside(sid, node)
-    entries = [guest for guest in (*site.guests, *site.without_ha) if guest.sid == sid]
-    probed = _probed_ports(entries)
-    with (
-        observer.tolerating(f"we can't compare the services of {sid} with those after a boot", SiteError),
-        suppress(AgentAway, CannotRun, AuthRefused),  # the guest's row says that we saw less of it
-    ):
-        offer = despite_freeze(site, sid, node, lambda: _told_by(site, inside, probed))
+    entries = entries_of(site, sid)
+    probed = frozenset(probe.port for probe in own_probes(entries))
+    declared = Offer(probed, declared=True, probed=probed)
+    with observer.tolerating(f"we can't compare the services of {sid} with those after a boot", SiteError):
+        try:
+            offer = despite_freeze(site, sid, node, lambda: _told_by(site, inside, probed))
+        except AgentAway, CannotRun, AuthRefused:
+            return replace(declared, from_network=True)
         return replace(offer, with_pages=_ports_with_pages(entries))
-    return Offer(probed, declared=True, probed=probed)
+    return declared
+
+
+def entries_of(site: Site, sid: str) -> list[Guest]:
+    """Return what the inventory says about the guest."""
+    return [guest for guest in (*site.guests, *site.without_ha) if guest.sid == sid]
+
+
+def own_probes(entries: Iterable[Guest]) -> list[TcpProbe]:
+    """Return the probes that ask the guest's own ports."""
+    probes: list[TcpProbe] = []
+    for guest in entries:
+        probes += [probe for probe in (*guest.probes, *guest.slow_ports) if not probe.is_forwarded]
+    return probes
 
 
 class RunningServices(NamedTuple):
@@ -338,13 +360,6 @@ def _held_by_docker(sockets: Iterable[Socket], active: Sequence[Unit], probed: f
     tcp = [socket for socket in sockets if socket.protocol == TCP]
     own = {socket.port for socket in tcp if socket.owner in names - _DOCKER}
     return probed.union(socket.port for socket in tcp) - own
-
-
-def _probed_ports(entries: Iterable[Guest]) -> frozenset[int]:
-    ports: set[int] = set()
-    for guest in entries:
-        ports.update(probe.port for probe in (*guest.probes, *guest.slow_ports) if not probe.is_forwarded)
-    return frozenset(ports)
 
 
 def _ports_with_pages(entries: Iterable[Guest]) -> frozenset[int]:

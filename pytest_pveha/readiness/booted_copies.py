@@ -9,10 +9,12 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from pytest_pveha.handles.backup.isolation import disks_left_out
+from pytest_pveha.handles.network.offered_ports import Reached
 from pytest_pveha.logbook.kinds import BootLine, Services
 from pytest_pveha.observe.answer import Answer, unless, wrong, yes
 from pytest_pveha.observe.boot_watch import QUIET, BootWatch, CopyOf
-from pytest_pveha.observe.copies import RestoredCopy, differences, heard_from, node_of_original
+from pytest_pveha.observe.concurrent_waits import side_by_side
+from pytest_pveha.observe.copies import RestoredCopy, differences, heard_from, node_of_original, with_found_ports
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import read_offer
 from pytest_pveha.readiness.check import Check
@@ -59,7 +61,7 @@ PORTS_CLOSED = define(
     "copy-ports-closed",
     "the restored copy of {subject} doesn't listen on all the original's ports",
     "Check whether their services need another machine, which the copy doesn't reach. If they don't, check that they "
-    "start at boot, and that the backup has their data",
+    "start at boot, and that the backup has their data. If a service is newer than the backup, make another",
     "warning",
 )
 DIFFERS = define(
@@ -155,6 +157,9 @@ def await_boot(observer: Observer, copy: RestoredCopy) -> Boot:
 
 def with_lasting_offer(observer: Observer, copy: RestoredCopy) -> RestoredCopy:
     """Return the copy, which must offer only what its original offered before the restore, and still offers."""
+    if copy.search is not None:
+        side_by_side(observer, [copy.search.finish()])
+        return with_found_ports(observer, copy)
     if not copy.offer.is_from_inside:
         return copy
     return replace(copy, offer=copy.offer.lasting(read_offer(observer, copy.of.sid, node_of_original(observer, copy))))
@@ -163,8 +168,8 @@ def with_lasting_offer(observer: Observer, copy: RestoredCopy) -> RestoredCopy:
 def watch_of(observer: Observer, copy: RestoredCopy) -> BootWatch:
     """Return a watch that expects the copy's offer."""
 
-    def try_ports(wanted: Collection[int]) -> frozenset[int]:
-        return heard_from(observer, copy, wanted).ports
+    def try_ports(wanted: Collection[int]) -> Reached:
+        return heard_from(observer, copy, wanted)
 
     from_outside = try_ports if copy.has_neighbour else None
     addresses: set[str] = set()

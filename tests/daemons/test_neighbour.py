@@ -88,19 +88,48 @@ def played(tmp_path: Path) -> Iterator[Played]:
         ("", ("-r", "10.9.9.9"), "10.9.9.9 via 10.9.9.1"),
     ],
 )
-def test_a_copy_gets_a_lease_and_its_ports_are_found(
+def test_a_copy_gets_a_lease_and_its_ports_are_tried(
     played: Played, tmp_path: Path, told: str, options: tuple[str, ...], lease: str
 ) -> None:
     played.boot(told=told)
     played.listen(22, 1234)
     assert played.lease(tmp_path, *options) == lease
-    eventually(lambda: played.heard().ports == {22, 1234})
+    eventually(lambda: played.heard(22, 1234).ports == {22, 1234})
     assert played.heard().addresses == (lease.split()[0],)
 
 
 def test_a_copy_gets_its_originals_address(played: Played, tmp_path: Path) -> None:
     played.boot(told="10.1.2.3", lease="10.7.0.42")
     assert played.lease(tmp_path) == "10.7.0.42 via 10.7.0.1"
+
+
+def test_a_copy_is_asked_at_the_addresses_that_its_original_was_seen_to_have(played: Played, tmp_path: Path) -> None:
+    played.boot("10.5.0.7/24")
+    neighbour.expect(played.node, NETWORK, ["10.5.0.7"], {PORT: "10.7.0.42"}, CLOCK.deadline(AMPLE))
+    played.listen(80)
+    eventually(lambda: played.heard(80).sockets == {("10.5.0.7", 80)})
+    assert played.lease(tmp_path) == "10.7.0.42 via 10.7.0.1"
+
+
+def test_only_the_wanted_and_the_swept_ports_are_tried(played: Played) -> None:
+    played.boot("10.5.0.7/24", told="10.5.0.7")
+    played.listen(22, 80, 40100)
+    swept = [range(40000, 40200)]
+    eventually(
+        lambda: neighbour.heard(played.node, NETWORK, [80], CLOCK.deadline(AMPLE), swept=swept).ports == {80, 40100}
+    )
+    assert played.heard().ports == {80, 40100}
+
+
+@needs("nft")
+def test_a_copy_is_also_asked_from_the_address_that_its_original_has_accepted(played: Played) -> None:
+    played.boot("10.5.0.7/24", told="10.5.0.7")
+    played.ip(played.copy, "route add default via 10.5.0.254")
+    rules = "table ip own { chain input { type filter hook input priority 0; ip saddr != 192.0.0.8 drop; }; }"
+    tool("nft", rules, within=played.copy)
+    played.listen(443)
+    eventually(lambda: played.heard(443).ports == {443})
+    assert played.heard(443).asked == {}
 
 
 def test_a_held_port_counts_only_when_its_application_replies(played: Played) -> None:

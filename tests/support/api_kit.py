@@ -5,7 +5,7 @@ from typing import Any, cast
 from urllib.parse import unquote
 
 from pytest_pveha.base.clock import SECOND, Instant, LiveClock
-from pytest_pveha.base.errors import AuthRefused, ProtocolError
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, ReplyLost
 from pytest_pveha.handles.backup.backups import Backups
 from pytest_pveha.handles.guests.agent import Agent
 from pytest_pveha.handles.guests.guest import Guest
@@ -55,6 +55,8 @@ class PlayedApi:
         except ApiError as error:
             if error.status == 403:
                 raise AuthRefused(f"403 {error.message}") from None
+            if error.status == 596:
+                raise ReplyLost(f"596 {error.message}") from None
             raise ProtocolError(f"{error.status} {error.message}", status=error.status) from None
         return Reply(told.data if isinstance(told, Listing) else told, "pve1", asked, CLOCK.now())
 

@@ -137,6 +137,14 @@ def unplugged(node: Node, sid: str, nics: Collection[str], network: ClosedBridge
     return missing
 
 
+def own_networks(node_links: Mapping[str, JsonObject]) -> Iterator[str]:
+    """Yield the node's IPv4 addresses with their prefixes. Guests often live in one of these networks."""
+    for link in node_links.values():
+        for row in link.values.get("addr_info") or ():
+            if row.get("family") == "inet" and row.get("scope") != "host":
+                yield f"{row['local']}/{row['prefixlen']}"
+
+
 def port_of(sid: str, nic: str) -> str:
     """Return the name that the node gives to its end of a guest's NIC, such as ``net0``."""
     guest = GuestId.of(sid)

@@ -1,15 +1,17 @@
 """Start and ask the program that talks to a copy in its closed network (``programs/neighbour.py``)."""
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
-from ipaddress import IPv4Address, ip_address
+from ipaddress import ip_address
 from typing import Final
 
 from pytest_pveha.base.clock import Deadline
 from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles import programs
-from pytest_pveha.handles.backup.closed_network import ClosedBridges, links
+from pytest_pveha.handles.backup.closed_network import ClosedBridges, links, own_networks
 from pytest_pveha.handles.json_reply import JsonObject
+from pytest_pveha.handles.network.offered_ports import Reached, as_pairs
+from pytest_pveha.handles.network.used_servers import is_ipv4
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.waiting_program import WaitingProgram
 
@@ -29,11 +31,9 @@ class Request:
 
 
 @dataclass(frozen=True, slots=True)
-class Heard:
+class Heard(Reached):
     """What a copy answers in its closed network."""
 
-    addresses: tuple[str, ...]
-    ports: frozenset[int]
     asked: Mapping[str, Request] = field(default_factory=dict)
     """By address: TCP SYNs and unicast UDP, without NTP, syslog, SNMP traps and replies. ARP alone doesn't count."""
     gave_way: bool = False
@@ -42,7 +42,7 @@ class Heard:
     @property
     def shows_system(self) -> bool:
         """Whether an operating system answers. Firmware has an IPv6 address of its own, but gets no lease from us."""
-        return bool(self.ports) or any(map(_is_ipv4, self.addresses))
+        return bool(self.ports) or any(map(is_ipv4, self.addresses))
 
 
 def start(
@@ -64,12 +64,20 @@ def start(
         node_links: if you have just read them.
     """
     known = {port: address for port, address in leases.items() if address}
-    addresses = sorted(set(filter(_is_ipv4, [*hosts, *known.values()])))
+    addresses = sorted(set(filter(is_ipv4, [*hosts, *known.values()])))
     bridges = sorted(network.names.values())
-    nearby = sorted(_own_networks(node_links or links(node)))
+    nearby = sorted(own_networks(node_links or links(node)))
     (copy,) = network.copies
     job = {"copy": copy, "nics": list(leases), "addresses": addresses, "leases": known, "nearby": nearby}
     PROGRAM.start(node, deadline, bridges=bridges, **job)
+
+
+def expect(
+    node: Node, network: ClosedBridges, addresses: Iterable[str], leases: Mapping[str, str], deadline: Deadline
+) -> None:
+    """Tell the program the IPv4 addresses that the original was seen to have. ``leases`` are as in ``start``."""
+    bridges = sorted(network.names.values())
+    PROGRAM.tell(node, "expect", deadline, bridges=bridges, addresses=sorted(addresses), leases=dict(leases))
 
 
 def connect(node: Node, network: ClosedBridges, peers: Mapping[str, ClosedBridges], deadline: Deadline) -> None:
@@ -83,34 +91,24 @@ def connect(node: Node, network: ClosedBridges, peers: Mapping[str, ClosedBridge
 
 
 def heard(
-    node: Node, network: ClosedBridges, wanted: Collection[int], deadline: Deadline, spoken_to: Collection[int] = ()
+    node: Node,
+    network: ClosedBridges,
+    wanted: Collection[int],
+    deadline: Deadline,
+    spoken_to: Collection[int] = (),
+    swept: Iterable[range] = (),
 ) -> Heard:
-    """Return what the copy answers now, and have these TCP ports tried from now on; all if ``wanted`` is empty.
+    """Return what the copy answers now. From now on, ``wanted`` TCP ports are tried each second, ``swept`` in turn.
 
     A port that is ``spoken_to`` counts only if its application replies to a request.
     """
-    bridges = sorted(network.names.values())
-    reply = PROGRAM.report(node, deadline, bridges=bridges, ports=sorted(wanted), spoken_to=sorted(spoken_to))
+    tried = {"ports": sorted(wanted), "spoken_to": sorted(spoken_to), "swept": as_pairs(swept)}
+    reply = PROGRAM.report(node, deadline, bridges=sorted(network.names.values()), **tried)
     try:
         asked = {}
         for address, (tries, pause, via) in reply.values["asked"].items():
             asked[address] = Request(int(tries), float(pause), str(via))
-        ports = frozenset(map(int, reply.values["ports"]))
-        return Heard(tuple(reply.words("addresses")), ports, asked, reply.values["gave_way"] is True)
+        sockets = frozenset((str(address), int(port)) for address, port in reply.values["sockets"])
+        return Heard(tuple(reply.words("addresses")), sockets, asked, reply.values["gave_way"] is True)
     except ValueError, TypeError, KeyError, AttributeError:
         raise ProtocolError(f"{reply.where} printed no report") from None
-
-
-def _own_networks(node_links: Mapping[str, JsonObject]) -> Iterator[str]:
-    """Yield the node's IPv4 addresses with their prefixes. Guests often live in one of these networks."""
-    for link in node_links.values():
-        for row in link.values.get("addr_info") or ():
-            if row.get("family") == "inet" and row.get("scope") != "host":
-                yield f"{row['local']}/{row['prefixlen']}"
-
-
-def _is_ipv4(host: str) -> bool:
-    try:
-        return isinstance(ip_address(host), IPv4Address)
-    except ValueError:
-        return False

@@ -5,7 +5,6 @@ Source: proc_pid_stat(5) and cgroups(7). We read /proc, because BusyBox's ``ps``
 
 import re
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from typing import Final, NamedTuple
 
 from pytest_pveha.base.clock import Deadline
@@ -65,13 +64,17 @@ class Processes(NamedTuple):
 
 
 def read_processes(inside: Inside, deadline: Deadline) -> Processes:
-    """Read the guest's processes and their sockets with one command."""
-    listing = ""
-    with suppress(CannotRun):  # without a shell nobody logs in, and its ports and units can still be read
-        listing = run_program(inside, deadline, "/bin/sh", "-c", _SCRIPT).out  # it exits with 2 if a process has ended
+    """Read the guest's processes and their sockets with one command.
+
+    Raises:
+        CannotRun: it lacks a shell or ``grep``. Somebody may have started a program by hand all the same.
+    """
+    listing = run_program(inside, deadline, "/bin/sh", "-c", _SCRIPT).out  # it exits with 2 if a process has ended
     processes = {}
     for pid, name, state, parent, started in _STAT.findall(listing):
         processes[pid] = _Process(name, state, parent, int(started))
+    if "self" not in processes:
+        raise CannotRun(f"{inside.sid} doesn't list its processes")
     ports = ports_by_cgroup(listing)
     of_logins = _of_logins(processes, dict(_CGROUP.findall(listing)))
     return Processes(
@@ -83,8 +86,6 @@ def read_processes(inside: Inside, deadline: Deadline) -> Processes:
 
 def _of_logins(processes: Mapping[str, _Process], groups: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     """Yield the name and cgroup of each process that seems to be a service which a login has started."""
-    if "self" not in processes:
-        return
     latest_start = processes["self"].started - LONG_RUNNING * _TICKS
     logins = {pid: group for pid, group in groups.items() if pid in processes and OF_A_SESSION.search(group)}
     desktops = {group for pid, group in logins.items() if _OF_A_DESKTOP.fullmatch(processes[pid].name)}

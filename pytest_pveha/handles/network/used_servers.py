@@ -52,6 +52,10 @@ def is_address(host: str) -> bool:
     return True
 
 
+def is_ipv4(host: str) -> bool:
+    return is_address(host) and ip_address(host).version == 4
+
+
 def gateways(node: Node, deadline: Deadline | None = None) -> tuple[str, ...]:
     """Return the routers in the node's routes, for IPv4 and IPv6 (ip-route(8))."""
     routes = node.command(deadline, "ip", "route", "show", "table", "all")

@@ -20,6 +20,8 @@ TAG = "pveha"
 LASTING = "changes"
 """Begins the name, after the run's id, of the files and units that a run keeps from one test to the next."""
 
+_OF_A_PROCESS = f"netdev {TAG}_ports_"
+"""Begins the tables that end with their process, and that nobody else may delete (``programs/offered_ports.py``)."""
 _BOOT_DATA = re.compile(r"^Boot parameter data: ((?:[0-9A-Fa-f]{2}){2,8})\s*$", re.MULTILINE)
 
 UNIT = "unit "
@@ -53,6 +55,7 @@ def read(node: Node, deadline: Deadline | None = None) -> RulesAndUnits:
     table_names = other_tables = policies = units = None  # each stays None if its command failed
     if tables is not None:
         table_names = [line.removeprefix("table ").strip() for line in tables]
+        table_names = [name for name in table_names if not name.startswith(_OF_A_PROCESS)]
         other_tables = frozenset(name for name in table_names if not _tagged(name))
     if rules is not None:
         policies = frozenset(rule.removeprefix("-P ") for rule in rules if rule.startswith("-P "))

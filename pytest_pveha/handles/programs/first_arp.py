@@ -10,13 +10,14 @@ object. Both jobs need the same ``name``.
 
 import contextlib
 import json
-import os
 import select
 import socket
 import struct
 import sys
 import time
 from typing import Any
+
+from pytest_pveha.handles.programs.background import detach, require_own_user
 
 ALL_TYPES = 0x0003
 IPV4 = 0x0800
@@ -80,13 +81,6 @@ class Listener:
         return {"address": self.address, "age": time.monotonic() - self.heard_at} if self.address else {}
 
 
-def require_own_user(channel: socket.socket) -> None:
-    """Raise PermissionError if the other end belongs to another user. An abstract socket has no file mode."""
-    _, user, _ = struct.unpack("3i", channel.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
-    if user != os.geteuid():
-        raise PermissionError("another user has the socket")
-
-
 def serve(listener: Listener, channel: socket.socket, seconds: float) -> None:
     end = time.monotonic() + seconds
     while time.monotonic() < end:
@@ -115,10 +109,7 @@ def main(verb: str, job: dict[str, Any]) -> None:
         socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, 0).close()  # fail now if we may not have one
         channel.bind(meeting_point)
         channel.listen()
-        if os.fork() == 0:
-            os.setsid()
-            for stream in range(3):
-                os.dup2(os.open(os.devnull, os.O_RDWR), stream)
+        if detach():
             serve(Listener(job["nics"]), channel, job["seconds"])
 
 

@@ -1,5 +1,5 @@
 # pveha-neighbour 1
-"""Play every other machine in a restored copy's closed network: python3 - start|connect|report JOB.
+"""Play every other machine in a restored copy's closed network: python3 - start|expect|connect|report JOB.
 
 It answers DHCP, ARP and neighbour solicitations, finds the copy's addresses, and tries its TCP ports. It notes which
 addresses the copy asks for, and refuses each connection unless another copy has been connected at that address. It
@@ -9,15 +9,15 @@ short of memory.
 
 Each job has ``bridges``. That of ``start`` also has ``copy``, the guest's id; ``nics``, the names of its ports;
 ``addresses``, which the original is said to have; ``leases``, its address for each port; and ``nearby``, the node's own
-addresses with their prefixes. That of ``connect`` has ``peers``: addresses, each with the first bridge of the copy that
-has it. That of ``report`` has the ``ports`` to try from now on; none means all. Those that are also ``spoken_to`` get
-a request, and count only if data comes back. No port is tried before the first report.
+addresses with their prefixes. That of ``expect`` has further ``addresses`` and ``leases``. That of ``connect`` has
+``peers``: addresses, each with the first bridge of the copy that has it. That of ``report`` has the ``ports`` to try
+from now on, and ``swept``, the first and last ports of ranges to go through. Those that are ``spoken_to`` get a
+request, and count only if data comes back. No port is tried before the first report.
 """
 
 import contextlib
 import itertools
 import json
-import os
 import select
 import socket
 import sys
@@ -29,13 +29,12 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
 
+from pytest_pveha.handles.programs.background import detach, require_own_user
 from pytest_pveha.handles.programs.neighbour_nic import Nic
-from pytest_pveha.handles.programs.neighbour_packets import Packet
-from pytest_pveha.handles.programs.neighbour_peers import Peers, packets_point, require_own_user
+from pytest_pveha.handles.programs.neighbour_packets import TICK, TICKS_A_ROUND, Packet, ports_in
+from pytest_pveha.handles.programs.neighbour_peers import Peers, packets_point
 from pytest_pveha.handles.programs.neighbour_room import Room
 
-TICK = 0.05
-TICKS_A_ROUND = 20
 MOST_HELD = 32
 HELD_FOR = 1.0
 """How many packets of other copies wait, and for how many seconds, until the copy answers for their address."""
@@ -50,7 +49,8 @@ class Neighbour:
         self._peers = Peers(packets, self._deliver)
         self._nics = [Nic(name, number, job, self._peers) for number, name in enumerate(job["nics"])]
         self._room = Room(job["copy"], lambda: any(nic.port_index() for nic in self._nics))
-        self._wanted: list[int] | None = None
+        self._wanted: list[int] = []
+        self._swept: list[int] = []
         self._held: deque[tuple[float, Packet]] = deque(maxlen=MOST_HELD)
 
     def serve(self) -> None:
@@ -62,7 +62,7 @@ class Neighbour:
                 with contextlib.suppress(OSError):  # the port has just gone
                     nic.follow_port()
                 if nic.socket is not None:
-                    nic.ask(self._wanted, begins_round=tick % TICKS_A_ROUND == 0)
+                    nic.ask(self._wanted, self._swept, begins_round=tick % TICKS_A_ROUND == 0)
             self._deliver_held()
             next_tick = time.monotonic() + TICK
             while (left := next_tick - time.monotonic()) > 0:
@@ -109,8 +109,12 @@ class Neighbour:
             verb, job = json.loads(client.makefile().readline())
             if verb == "connect":
                 self._peers.connect(job["peers"])
+            elif verb == "expect":
+                for nic in self._nics:
+                    nic.expect(job["addresses"], job["leases"])
             else:
                 self._wanted = job["ports"]
+                self._swept = ports_in(job["swept"])
                 for nic in self._nics:
                     nic.spoken_to = job["spoken_to"]
             client.sendall(json.dumps(self._summary()).encode())
@@ -119,9 +123,10 @@ class Neighbour:
         asked = {}
         for address, one in self._peers.asked.items():
             asked[str(ip_address(address))] = [one.tries, one.pause, str(ip_address(one.via)) if one.via else ""]
+        sockets = {place for nic in self._nics for place in nic.open_sockets()}
         return {
             "addresses": [str(ip_address(host.address)) for nic in self._nics for host in nic.targets()],
-            "ports": sorted({port for nic in self._nics for port in nic.open_ports()}),
+            "sockets": [[str(ip_address(address)), port] for address, port in sorted(sockets)],
             "asked": asked,
             "gave_way": self._room.gave_way,
         }
@@ -143,10 +148,7 @@ def main(verb: str, job: dict[str, Any]) -> None:
         for listener, name in ((orders, meeting_point), (packets, packets_point(job["bridges"][0]))):
             listener.bind(name)
             listener.listen()
-        if os.fork() == 0:
-            os.setsid()
-            for stream in range(3):
-                os.dup2(os.open(os.devnull, os.O_RDWR), stream)
+        if detach():
             neighbour.serve()
 
 

@@ -6,7 +6,7 @@ import socket
 import struct
 import time
 from collections import OrderedDict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from ipaddress import IPv4Address, IPv4Interface, ip_address
 from pathlib import Path
@@ -14,58 +14,56 @@ from typing import Any
 
 from pytest_pveha.handles.programs.neighbour_packets import (
     ACK,
+    ALL_TYPES,
+    ARP,
+    ARP_REPLY,
+    ARP_REQUEST,
+    ETHERNET,
+    EVERYBODY,
     FIN,
+    GENTLY,
     ICMPV6,
+    IPV4,
+    IPV6,
     LARGEST,
     NO_OFFLOAD,
     OFFLOAD,
+    PACKET_AUXDATA,
+    PACKET_IGNORE_OUTGOING,
+    PACKET_VNET_HDR,
     PLAYED_IPV4,
     RST,
+    SOL_PACKET,
+    STRANGER,
+    SWEPT_A_TICK,
     SYN,
     TCP,
     UDP,
     Packet,
+    around,
+    arp,
     built,
     mac_of,
     parsed,
     segment,
     shifted,
+    tag_in,
     unreachable,
+    widen,
 )
-from pytest_pveha.handles.programs.neighbour_peers import BATCH, Peers, remember, widen
+from pytest_pveha.handles.programs.neighbour_peers import BATCH, Peers, remember
 
-EVERYBODY = b"\xff" * 6
 NO_ADDRESS = bytes(4)
 OWN_IPV6 = ip_address("fe80::70:76ff:fe65:6861").packed
-ALL_TYPES = 0x0003
-IPV4 = 0x0800
-ARP = 0x0806
-VLAN = 0x8100
-IPV6 = 0x86DD
-ETHERNET = 14
-"""The bytes of a frame's header without a tag."""
-# if_packet.h
-SOL_PACKET = 263
-PACKET_AUXDATA = 8
-PACKET_VNET_HDR = 15
-PACKET_IGNORE_OUTGOING = 23
-VLAN_VALID = 0x10
 # RFC 4861
 SOLICITATION = b"\x87"
 ADVERTISEMENT = b"\x88"
 DNS = 53
 DHCP_PORTS = struct.pack("!HH", 68, 67)
-ARP_HEAD = struct.pack("!HHBB", 1, IPV4, 6, 4)
 DHCP_COOKIE = bytes([99, 130, 83, 99])
 FIRMWARE = (b"PXEClient", b"HTTPClient")
 """How the DHCP vendor class of a network boot begins (RFC 4578, RFC 5970)."""
 
-SWEPT_A_TICK = 50
-"""Ports or addresses that each tick tries, so that neither the copy's NIC nor its boot is flooded."""
-LAST_PORT = 32767
-"""Systems hand out the higher ones by themselves."""
-USUAL_PORTS = (22, 25, 53, 80, 88, 135, 143, 389, 443, 445, 636, 993, 1433, 2049, 3306, 3389, 5432, 5985, 8080, 8443)
-"""They are tried every second even while all ports are, which takes 33 s."""
 STAYS_OPEN = 10.0
 """Seconds for which a port counts as open after it has accepted."""
 SOURCE_PORT = 61999
@@ -103,7 +101,10 @@ class Host:
         """Known once the copy has answered for this address."""
         self.is_used = False
         """Whether the copy has used it here by itself. Linux answers ARP for each of its addresses on any NIC."""
-        self.all_ports = itertools.cycle(range(1, LAST_PORT + 1))
+        self.swept = 0
+        """How many ports of a sweep we have tried."""
+        self.stranger_at = 0.0
+        """When we last tried its ports from ``STRANGER``."""
 
 
 class Nic:
@@ -117,6 +118,7 @@ class Nic:
         self.index = 0
         told = [IPv4Address(address).packed for address in job["addresses"]]
         self.hosts = {address: Host(address, b"") for address in told}
+        self.most_hosts = MOST_ADDRESSES + len(told)
         self.lease = told[0] if told and number == 0 else bytes([198, 18, number, 10])  # RFC 2544
         if name in job["leases"]:
             self.lease = IPv4Address(job["leases"][name]).packed
@@ -128,15 +130,22 @@ class Nic:
         """The IPv6 addresses that we play, by their MAC addresses."""
         self.spoken_to: list[int] = []
         self.nearby = itertools.cycle(list(self._nearby()))
-        self.accepted: dict[int, float] = {}
-        """Port and when it last accepted."""
+        self.accepted: dict[tuple[bytes, int], float] = {}
+        """Address and port, and when they last accepted."""
 
     def _nearby(self) -> Iterator[tuple[bytes, bytes]]:
         """Yield each address around the node's own, with the node's. The copy certainly doesn't have that one."""
         for own in map(IPv4Interface, self.job["nearby"]):
-            for address in IPv4Interface((own.ip, max(22, own.network.prefixlen))).network.hosts():
-                if address != own.ip:
-                    yield own.ip.packed, address.packed
+            for address in around(own):
+                yield own.ip.packed, address
+
+    def expect(self, addresses: list[str], leases: dict[str, str]) -> None:
+        """Take the addresses that the original was seen to have, and its address for each port."""
+        for address in (IPv4Address(text).packed for text in addresses):
+            self.hosts.setdefault(address, Host(address, b""))
+        self.most_hosts += len(addresses)
+        if self.name in leases:
+            self.lease = IPv4Address(leases[self.name]).packed
 
     def port_index(self) -> int:
         """Return the port's interface index while it belongs to one of our bridges, and otherwise 0."""
@@ -182,29 +191,36 @@ class Nic:
 
     # --- asking
 
-    def ask(self, wanted: list[int] | None, *, begins_round: bool) -> None:
+    def ask(self, wanted: list[int], swept: list[int], *, begins_round: bool) -> None:
         """Ask who has the addresses that we suspect, and try the next ports of those that have answered."""
         for host in self.hosts.values():
             if begins_round and not host.mac:
                 self._ask_for(host)
-        for host in self.targets() if wanted is not None else ():
-            ports = {*(wanted or USUAL_PORTS), *self.open_ports()} if begins_round else set()
-            if not wanted:
-                ports.update(itertools.islice(host.all_ports, SWEPT_A_TICK))
-            for port in ports:
-                self.send_ip(host.mac, host.tag, built(host.asker, host.address, TCP, segment(SOURCE_PORT, port, SYN)))
+        for host in self.targets():
+            ports = {*wanted, *(port for _, port in self.open_sockets())} if begins_round else set()
+            if swept:
+                ports.update(swept[(host.swept + step) % len(swept)] for step in range(SWEPT_A_TICK))
+                host.swept += SWEPT_A_TICK
+            self._knock(host, host.asker, ports)
+            if len(host.address) == 4 and time.monotonic() - host.stranger_at >= GENTLY and wanted:
+                host.stranger_at = time.monotonic()
+                self._knock(host, STRANGER, wanted)  # its firewall may accept only what we sent to its original
         if not any(host.mac and len(host.address) == 4 for host in self.hosts.values()):
             # a Linux with a static address may send nothing at all
             for asker, address in itertools.islice(self.nearby, SWEPT_A_TICK // 5):
-                self._send_arp(EVERYBODY, b"", 1, asker, address)
+                self._send_arp(EVERYBODY, b"", ARP_REQUEST, asker, address)
+
+    def _knock(self, host: Host, asker: bytes, ports: Iterable[int]) -> None:
+        for port in ports:
+            self.send_ip(host.mac, host.tag, built(asker, host.address, TCP, segment(SOURCE_PORT, port, SYN)))
 
     def targets(self) -> list[Host]:
         """Return the addresses that have answered. Use a link-local address only if no other has answered."""
         answered = [host for host in self.hosts.values() if host.mac]
         return [host for host in answered if not ip_address(host.address).is_link_local] or answered
 
-    def open_ports(self) -> list[int]:
-        return [port for port, seen in self.accepted.items() if time.monotonic() - seen < STAYS_OPEN]
+    def open_sockets(self) -> list[tuple[bytes, int]]:
+        return [place for place, seen in self.accepted.items() if time.monotonic() - seen < STAYS_OPEN]
 
     def look_for(self, address: bytes) -> None:
         """Ask whether the copy has this address, to which another copy has sent a packet."""
@@ -216,16 +232,14 @@ class Nic:
     def _ask_for(self, host: Host) -> None:
         for tag in [host.tag] if host.is_used else sorted(self.tags):
             if len(host.address) == 4:
-                self._send_arp(EVERYBODY, tag, 1, host.asker, host.address)
+                self._send_arp(EVERYBODY, tag, ARP_REQUEST, host.asker, host.address)
                 continue
             group = ip_address("ff02::1:ff00:0").packed[:13] + host.address[13:]
             message = SOLICITATION + bytes(7) + host.address + b"\1\1" + self._play(OWN_IPV6)
             self.send_ip(b"\x33\x33" + group[12:], tag, built(OWN_IPV6, group, ICMPV6, message))
 
     def _send_arp(self, mac: bytes, tag: bytes, operation: int, sender: bytes, target: bytes) -> None:
-        known = bytes(6) if mac == EVERYBODY else mac
-        own = mac_of(sender)
-        self._send(mac + own, tag, ARP, ARP_HEAD + struct.pack("!H", operation) + own + sender + known + target)
+        self._send(mac + mac_of(sender), tag, ARP, arp(operation, sender, mac, target))
 
     def _play(self, address: bytes) -> bytes:
         """Return the MAC address for an IPv6 address, and remember whose it is."""
@@ -238,7 +252,7 @@ class Nic:
         if is_used or not host.is_used:
             host.tag = tag
             host.is_used = is_used
-        if any(address) and len(self.hosts) < MOST_ADDRESSES + len(self.job["addresses"]):
+        if any(address) and len(self.hosts) < self.most_hosts:
             self.hosts[address] = host
         return host
 
@@ -249,7 +263,7 @@ class Nic:
     # --- answering
 
     def receive(self) -> None:
-        """Handle the frames that wait. The kernel has moved a VLAN tag from the frame into its auxiliary data."""
+        """Handle the frames that wait."""
         assert self.socket is not None
         for _ in range(BATCH):
             try:
@@ -258,8 +272,7 @@ class Nic:
                 return
             if flags & socket.MSG_TRUNC:
                 continue
-            status, tci = struct.unpack_from("=I12xH", auxiliary[0][2])
-            tag = struct.pack("!HH", VLAN, tci) if status & VLAN_VALID else b""
+            tag = tag_in(auxiliary)
             if len(self.tags) < MOST_TAGS:
                 self.tags.add(tag)
             with contextlib.suppress(struct.error, IndexError):  # the frame is cut short
@@ -274,14 +287,14 @@ class Nic:
         operation, sender, target = struct.unpack_from("!6xH6x4s6x4s", data)
         if sender in (NO_ADDRESS, target):  # it tests or announces its own address, so an answer means a conflict
             self._suspect(target, tag)
-        elif operation == 2:
+        elif operation == ARP_REPLY:
             host = self._suspect(sender, tag, is_used=False)
             host.mac = mac
             host.asker = target
         else:
             host = self._suspect(sender, tag)
             if not self.has(target):  # its gateway or a server, which we may play too
-                self._send_arp(mac, tag, 2, target, sender)
+                self._send_arp(mac, tag, ARP_REPLY, target, sender)
                 host.asker = host.asker if host.mac else target
 
     def _on_ip(self, to_mac: bytes, mac: bytes, tag: bytes, packet: Packet) -> None:
@@ -318,7 +331,7 @@ class Nic:
             reply = segment(SOURCE_PORT, port, ACK, acknowledged, sequence + 1) + REQUEST
         elif is_accepted or has_replied or flags & FIN:
             if is_accepted or has_replied:
-                self.accepted[port] = time.monotonic()
+                self.accepted[packet.source, port] = time.monotonic()
             reply = segment(SOURCE_PORT, port, RST, acknowledged)
         else:
             return

@@ -1,8 +1,41 @@
-"""A part of ``neighbour.py``: build and read IP packets."""
+"""A part of ``neighbour.py`` and ``offered_ports.py``: build and read frames and IP packets, and the pace of SYNs."""
 
+import contextlib
+import socket
 import struct
 import zlib
+from ipaddress import IPv4Interface
 from typing import NamedTuple
+
+TICK = 0.05
+TICKS_A_ROUND = 20
+SWEPT_A_TICK = 50
+"""Ports that each tick tries, so that neither a guest's NIC nor its firewall's table of states is flooded."""
+GENTLY = 7.0
+"""Seconds between two tries of one port from ``STRANGER``. ufw's ``limit`` refuses the sixth in 30 s (ufw(8))."""
+STRANGER = bytes([192, 0, 0, 8])
+"""The address from which we talk to production. No machine may have it (RFC 7600, the IPv4 dummy address)."""
+
+EVERYBODY = b"\xff" * 6
+ETHERNET = 14
+"""The bytes of a frame's header without a tag."""
+ALL_TYPES = 0x0003
+IPV4 = 0x0800
+ARP = 0x0806
+VLAN = 0x8100
+IPV6 = 0x86DD
+ARP_REQUEST = 1
+ARP_REPLY = 2
+# if_packet.h
+SOL_PACKET = 263
+PACKET_AUXDATA = 8
+PACKET_VNET_HDR = 15
+PACKET_IGNORE_OUTGOING = 23
+VLAN_VALID = 0x10
+# socket(7)
+SO_SNDBUFFORCE = 32
+SO_RCVBUFFORCE = 33
+QUEUE_BYTES = 2 << 20
 
 TCP = 6
 UDP = 17
@@ -121,3 +154,34 @@ def unreachable(packet: Packet) -> bytes:
     """Return the "port unreachable" for a datagram (RFC 792, RFC 4443)."""
     protocol, kind = (ICMP, b"\3\3") if len(packet.source) == 4 else (ICMPV6, b"\1\4")
     return built(packet.target, packet.source, protocol, kind + bytes(6) + packet.data[: packet.start + 8])
+
+
+def arp(operation: int, sender: bytes, mac: bytes, target: bytes) -> bytes:
+    """Return an ARP packet of a machine that we play, for a frame to that MAC address (RFC 826)."""
+    known = bytes(6) if mac == EVERYBODY else mac
+    return struct.pack("!HHBBH", 1, IPV4, 6, 4, operation) + mac_of(sender) + sender + known + target
+
+
+def tag_in(auxiliary: list[tuple[int, int, bytes]]) -> bytes:
+    """Return a frame's VLAN tag, which the kernel has moved into its auxiliary data; empty without one."""
+    status, tci = struct.unpack_from("=I12xH", auxiliary[0][2])
+    return struct.pack("!HH", VLAN, tci) if status & VLAN_VALID else b""
+
+
+def around(own: IPv4Interface) -> list[bytes]:
+    """Return the other addresses of its subnet, or of its part of a large one."""
+    subnet = IPv4Interface((own.ip, max(22, own.network.prefixlen))).network
+    return [address.packed for address in subnet.hosts() if address != own.ip]
+
+
+def ports_in(ranges: list[list[int]]) -> list[int]:
+    """Return the ports from each first to each last one."""
+    return [port for first, last in ranges for port in range(first, last + 1)]
+
+
+def widen(channel: socket.socket) -> None:
+    """Let the socket queue a burst of large packets. Root of a container gets only what the system's limits allow."""
+    for usual, forced in ((socket.SO_SNDBUF, SO_SNDBUFFORCE), (socket.SO_RCVBUF, SO_RCVBUFFORCE)):
+        channel.setsockopt(socket.SOL_SOCKET, usual, QUEUE_BYTES)
+        with contextlib.suppress(PermissionError):
+            channel.setsockopt(socket.SOL_SOCKET, forced, QUEUE_BYTES)

@@ -5,7 +5,6 @@ nothing else does.
 """
 
 import contextlib
-import os
 import socket
 import struct
 import time
@@ -15,7 +14,18 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Any
 
-from pytest_pveha.handles.programs.neighbour_packets import ICMP, ICMPV6, LARGEST, OFFLOAD, TCP, UDP, Packet, parsed
+from pytest_pveha.handles.programs.background import require_own_user
+from pytest_pveha.handles.programs.neighbour_packets import (
+    ICMP,
+    ICMPV6,
+    LARGEST,
+    OFFLOAD,
+    TCP,
+    UDP,
+    Packet,
+    parsed,
+    widen,
+)
 
 NEVER_NEEDED = {(UDP, 123), (UDP, 162), (UDP, 514), (TCP, 514), (TCP, 601), (TCP, 6514)}
 """NTP, SNMP traps and syslog."""
@@ -24,32 +34,13 @@ MOST_FLOWS = 16384
 MOST_CALLERS = 256
 BATCH = 64
 """Packets that we read from one socket before the others have their turn."""
-QUEUE_BYTES = 2 << 20
-# socket(7)
-SO_SNDBUFFORCE = 32
-SO_RCVBUFFORCE = 33
 
 Deliver = Callable[[Packet], None]
-
-
-def require_own_user(channel: socket.socket) -> None:
-    """Raise PermissionError if the other end belongs to another user. An abstract socket has no file mode."""
-    _, user, _ = struct.unpack("3i", channel.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
-    if user != os.geteuid():
-        raise PermissionError("another user has the socket")
 
 
 def packets_point(bridge: str) -> str:
     """Return the abstract socket at which the program on that bridge takes packets."""
     return f"\0{bridge}-packets"
-
-
-def widen(channel: socket.socket) -> None:
-    """Let the socket queue a burst of large packets. Root of a container gets only what the system's limits allow."""
-    for usual, forced in ((socket.SO_SNDBUF, SO_SNDBUFFORCE), (socket.SO_RCVBUF, SO_RCVBUFFORCE)):
-        channel.setsockopt(socket.SOL_SOCKET, usual, QUEUE_BYTES)
-        with contextlib.suppress(PermissionError):
-            channel.setsockopt(socket.SOL_SOCKET, forced, QUEUE_BYTES)
 
 
 def remember(table: OrderedDict[Any, Any], key: Hashable, value: object) -> None:

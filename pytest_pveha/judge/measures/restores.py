@@ -57,6 +57,9 @@ def judge_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any])
         if times and boot and boot.alone_since:  # it has waited for other copies, which may also have slowed its boot
             longest = max(0, longest - boot.queued)
             shortest = round(times[0].low * SECOND)
+        elif times and boot:  # it may have waited until we knew its original's ports
+            longest = max(0, longest - boot.queued)
+            shortest = max(0, shortest - boot.queued)
         times.append(between(min(shortest, longest), longest))
         remarks.append(f"{mark} after {seconds_up(longest):.1f} s")
 

@@ -30,7 +30,7 @@ from pytest_pveha.run.planning.proposed_consent import ProposedConsent, families
 from pytest_pveha.run.selection.preset import Preset
 from pytest_pveha.run.selection.suite_test import SuiteTest, event_of
 from pytest_pveha.run.stop_requests import WINDOW_END
-from pytest_pveha.scenario.footprint import loses_a_node
+from pytest_pveha.scenario.footprint import Risk, loses_a_node
 from pytest_pveha.scenario.roles import is_single
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding, some
@@ -86,6 +86,17 @@ def replication_mails(observer: Observer, tests: Iterable[SuiteTest]) -> Iterato
         return  # the readiness checks say why
     if any(not job.disabled for job in jobs):
         yield "expect e-mails about failed replication: Proxmox VE sends one when a job is due while its target is down"
+
+
+def port_search(inventory: InventoryFile, document: RunPlan, tests: Iterable[SuiteTest]) -> Iterator[str]:
+    """Yield a line if the run may try all ports of a guest. Only the run finds out which guests run no programs."""
+    restores = inventory.may_connect_copies and any(test.footprint.risk is Risk.RESTORE for test in tests)
+    stops = document.price is not None and any(guest.crashes or guest.restarts for guest in document.price.guests)
+    if inventory.model.standby is None and (restores or stops):
+        yield (
+            "before we restore or stop a guest without a usable agent, its node scans its TCP ports from 192.0.0.8, "
+            "1,000 a second"
+        )
 
 
 def first_loss_notice(inventory: InventoryFile, history: History, tests: Sequence[SuiteTest]) -> str | None:

@@ -132,7 +132,7 @@ class Offers:
         downtime = _minutes(self.rates.of_timed_restart(self._guest(sid)).downtime)
         question = f"Restart it once, cleanly, when it leaves {node}? It is down for about {downtime}."
         if has_warning := self.observer.site.guests[sid].shows_only_its_process:
-            obstacle += " Without an agent or a probe, we only see its network come up, and would miss a lost service."
+            obstacle += " Without an agent or a probe, we compare only its ports, and restart it only if we see one."
         plain = "" if saves_time or has_warning else downtime
         return Offer(
             node, MAY_RESTART, self._names([sid]), obstacle, question, saves_time=saves_time, plain_downtime=plain

@@ -41,6 +41,7 @@ from pytest_pveha.run.planning.notices import (
     guest_remarks,
     known_losses,
     newly_stopped,
+    port_search,
     short_window,
 )
 from pytest_pveha.run.planning.planned_tests import (
@@ -429,6 +430,7 @@ class Preview:
         if not self._inventory.updating:  # an update stops at such a node
             yield from notice_of_next_node(self._running)
         yield from self._findings.notices
+        yield from port_search(self._inventory, document, self._running)
         tests = [test for test in self._running if suits_scene(test, self._findings.scene)]
         if notice := first_loss_notice(self._inventory, self._asked.history, tests):
             yield notice

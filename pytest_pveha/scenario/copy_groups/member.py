@@ -13,7 +13,6 @@ from pytest_pveha.faults.safety.objections.backups import NO_MEMORY
 from pytest_pveha.handles.backup.isolation import configured_memory
 from pytest_pveha.handles.backup.neighbour import Heard
 from pytest_pveha.handles.guests.guest import Guest
-from pytest_pveha.handles.guests.guest_sockets import LINUX_RANGE
 from pytest_pveha.logbook.kinds import BootLine, GroupBoot
 from pytest_pveha.observe import copies
 from pytest_pveha.observe.answer import Answer, no, yes
@@ -36,8 +35,6 @@ _OWN_ERRORS: Final = (NotMet, CantTell, NoEffect, PreflightRefused, SiteError, U
 """These end only the copy that they concern."""
 _STOPS: Final = 10.0
 """Seconds for which we wait until a checked copy has stopped."""
-_LATE_PORTS: Final = 240.0
-"""Seconds after its first start for which we try a copy's ports, if we don't know which to expect."""
 
 
 @dataclass(slots=True)
@@ -74,28 +71,13 @@ class Member(OneCopy):
         self.watch: BootWatch | None = None
         """The newest; None if its boot isn't followed."""
         self.first_wait_ended = 0
-        self._restored_at = self._queued = self._first_ports_at = 0
+        self._queued = self._first_ports_at = 0
         self._starts: list[_Start] = []
 
     @property
     def lacks_a_service(self) -> bool:
         watch = self.watch
-        is_incomplete = self.is_there and watch is not None and watch.was_seen and watch.answer.verdict == "no"
-        return is_incomplete and not self.has_unknown_ports
-
-    @property
-    def has_unknown_ports(self) -> bool:
-        """Whether we can't see that it lacks a service, because it has neither an agent nor a probe of a port."""
-        is_followed = self.is_there and self.watch is not None
-        return is_followed and self.copy.has_neighbour and not (self.copy.has_agent or self.copy.offer.ports)
-
-    @property
-    def ports(self) -> set[int]:
-        """The ports that it had opened at the last look. Dynamic ones change with each boot, so we renumber them."""
-        services = self.watch.services if self.watch else None
-        ports = services.ports if services else ()
-        fixed = {port for port in ports if port < LINUX_RANGE.start}
-        return fixed.union(LINUX_RANGE[: len(ports) - len(fixed)])
+        return self.is_there and watch is not None and watch.was_seen and watch.answer.verdict == "no"
 
     @property
     def has_no_room(self) -> bool:
@@ -140,7 +122,6 @@ class Member(OneCopy):
     def restore(self, choice: Choice, beside: Iterable[RestoredCopy]) -> Steps[None]:
         self.begin_restore(choice, beside, connected=self._run.site.may_connect_copies, is_needed=self.is_needed)
         yield from self.end_restore(self._expect)
-        self._restored_at = self._clock.now().mono
 
     def start_only(self) -> Steps[None]:
         """Start a copy that only loads the node, and wait for its first response."""
@@ -148,13 +129,14 @@ class Member(OneCopy):
 
     def boot(self, may_be_helped: Callable[[Member], bool]) -> Steps[None]:
         """Start the copy for the first time, and follow its boot."""
-        self._queued = self._clock.now().mono - self._restored_at
+        self._queued = self._clock.now().mono - self.restored_at
         yield from self._start(partial(self._expect, excuse=self._lack_of_memory()))
         self._check(apart(self.copy))
         if not copies.differences(self._observer, self.copy):
             yield from self.follow(may_be_helped)
         self.first_wait_ended = self.watch.at if self.watch and self.watch.has_ended else self._clock.now().mono
-        self._first_ports_at = self.first_wait_ended if self.ports else 0
+        if self.watch and self.watch.services and self.watch.services.ports:
+            self._first_ports_at = self.first_wait_ended
 
     def compare_after_its_hold(self) -> Steps[None]:
         """Compare the copy's services again after its hold, because one may fail only when its connection times out."""
@@ -197,12 +179,9 @@ class Member(OneCopy):
         is_new_boot = not self._starts[-1].booted and (self.watch is None or self.watch.at < self.started_at)
         watch = self.watch = watch_of(self._observer, self.copy)
         hold = self._clock.deadline(self._hold)
-        late_ports = self._clock.deadline(0.0 if self.first_wait_ended else _LATE_PORTS)
 
         def ask(_: Observer) -> Answer:
             answer = watch.look()
-            if answer.verdict == "yes" and self.has_unknown_ports and not late_ports.expired():
-                return no(f"{answer.saw} so far")
             if not (hold.expired() and self.lacks_a_service):
                 return answer
             is_not_enabled = watch.services is not None and bool(watch.services.not_enabled)
@@ -223,7 +202,8 @@ class Member(OneCopy):
             untimed = BootLine(self.sid, of_copy=True, at=self.watch.at, afterwards=True)
             line = self.watch.line(self.sid, of_copy=True) or untimed
             group = replace(group, had_less_memory=bool(copy.less_memory))
-            line = replace(line, group=group, queued=self._queued if alone_since else 0, alone_since=alone_since)
+            queued = self._queued if alone_since or self.waited_for_ports else 0
+            line = replace(line, group=group, queued=queued, alone_since=alone_since)
             replace(line, held_back=self._held_back(line.at)).write_to(self._observer.write)
             self._check(has_booted(copy, self.watch))
         for check in (same_content(copy), *lacking_disks(copy), *application(copy), untouched(copy)):
@@ -237,8 +217,6 @@ class Member(OneCopy):
         first = self._starts[0]
         last = self._starts[-1]
         own_boot = end - last.began + first.slower_than(last)
-        if self.has_unknown_ports:  # it may have needed nobody, and then its first boot counts
-            own_boot = max(own_boot, self._first_ports_at - first.began)
         return max(0, end - first.began - own_boot)
 
     def _start(self, waiting: Waiting) -> Steps[None]:
@@ -267,6 +245,6 @@ class Member(OneCopy):
     def require_room(self) -> None:
         """Raise PreflightRefused if the copy was stopped because production needed its memory."""
         with suppress(SiteError):
-            if self._restored_at and self.copy.has_neighbour and self.heard().gave_way:
+            if self.restored_at and self.copy.has_neighbour and self.heard().gave_way:
                 why = f"the copy of {self.sid} was stopped, because production needed the memory of {self.copy.node}"
                 raise refusal(SITE_CHANGING, why)

@@ -2,9 +2,6 @@
 
 A lucky order of starts would hide both. So no copy reaches another at first, and one that comes up needs nothing. One
 that lacks a service gets only the guests that it has asked for, and only after its hold. It may then ask for more.
-
-We don't know the services of a VM without an agent, so it may need each guest that it asks for. It gets those, and then
-a restart. It has given up if only that opens a further port.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -38,8 +35,6 @@ class _Story:
     was_restarted_since: bool = False
     gives_up: bool = False
     resumes: float = 0.0
-    ports: set[int] = field(default_factory=set)
-    """All that it has opened so far."""
     also_asked: Collection[str] = ()
     """The guests that it had asked for when it came up alone."""
 
@@ -87,7 +82,7 @@ class Needs:
         return found
 
     def awaits_room(self, member: Member) -> bool:
-        """Return whether the copy may lack a service, and it or a peer has asked for a guest that didn't fit."""
+        """Return whether the copy lacks a service, and it or a peer has asked for a guest that didn't fit."""
         asked_for = self._asked_in_vain(member)
         return any(other.has_no_room for other in self._members.values() if other.sid in asked_for)
 
@@ -168,7 +163,7 @@ class Needs:
         for member in restarting:
             story = self._story(member)
             story.was_restarted_since = True
-            story.gives_up |= not member.has_unknown_ports
+            story.gives_up = True
         if restarting:
             self._follow_again(restarting)
         return bool(restarting)
@@ -178,7 +173,6 @@ class Needs:
         site = self._observer.site
         now = self._clock.now().mono
         story.peers |= wishes
-        story.ports |= member.ports
         story.holds.append((now - max(story.connected_at, member.started_at)) / SECOND)
         story.connected_at = now
         story.was_restarted_since = False
@@ -194,15 +188,8 @@ class Needs:
             member.by_itself((member.restart if member in restarting else member.follow)(self.may_be_helped))
             for member in followed
         )
-        for member in followed:
-            story = self._story(member)
-            if member.has_unknown_ports:
-                if member.ports <= story.ports:
-                    continue
-                story.ports |= member.ports
-                story.gives_up |= member.was_restarted
-            if self._has_waited(member):
-                story.resumes = self._time_to_resume(member)
+        for member in filter(self._has_waited, followed):
+            self._story(member).resumes = self._time_to_resume(member)
 
     def _time_to_resume(self, member: Member) -> float:
         """Return the most seconds from its needs' return until its own. It may have tried again at a lucky moment."""
@@ -221,29 +208,21 @@ class Needs:
     # --- who asks for whom
 
     def _asked_in_vain(self, member: Member) -> set[str]:
-        """Return the guests and addresses without which the copy, or a peer that it waits for, may lack a service.
-
-        Most systems ask for something outside the cluster, so such an address counts only if a service is missing.
-        """
+        """Return the guests and addresses that a copy which lacks a service has asked for, or a peer that lacks one."""
         unmet: set[str] = set()
-        if not _may_be_incomplete(member):
+        if not member.lacks_a_service:
             return unmet
-        for asker in filter(_may_be_incomplete, self.with_peers([member])):
-            for address in self._asked(asker).keys() - self._story(asker).peers.keys():
-                if guests := self._having(address, asker):
-                    unmet.update(guests)
-                elif member.lacks_a_service:
-                    unmet.add(address)
+        for asker in self.with_peers([member]):
+            if asker.lacks_a_service:
+                for address in self._asked(asker).keys() - self._story(asker).peers.keys():
+                    unmet.update(self._having(address, asker) or [address])
         return unmet
 
     def _story(self, member: Member) -> _Story:
         return self._stories.setdefault(member.sid, _Story())
 
     def _lacking(self) -> list[Member]:
-        return list(filter(self._may_lack_a_service, self._members.values()))
-
-    def _may_lack_a_service(self, member: Member) -> bool:
-        return member.lacks_a_service or (member.has_unknown_ports and self.may_be_helped(member))
+        return [member for member in self._members.values() if member.lacks_a_service]
 
     def _needs_of(self, member: Member) -> list[Member]:
         return [self._members[sid] for sid in self._story(member).peers.values()]
@@ -291,7 +270,3 @@ class Needs:
 
     def _copy_ids(self) -> set[str]:
         return {member.copy.sid for member in self._members.values() if member.is_there}
-
-
-def _may_be_incomplete(member: Member) -> bool:
-    return member.lacks_a_service or member.has_unknown_ports

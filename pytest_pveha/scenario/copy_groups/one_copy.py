@@ -41,6 +41,10 @@ class OneCopy:
         self._guard = guard
         self.removal = ExitStack()
         self.is_there = False
+        self.restored_at = 0
+        """When its restore had ended (mono ns); 0 until then."""
+        self.waited_for_ports = False
+        """Whether its start had to wait until we knew its original's ports."""
         self._copy: RestoredCopy | None = None
 
     @property
@@ -65,6 +69,10 @@ class OneCopy:
         yield from waiting(self._sparing_corosync(copies.restored(self.copy)))
         yield from waiting(copies.unlocked(self.copy))
         self._guard()
+        self.restored_at = self._clock.now().mono
+        if self.copy.search is not None:
+            yield from self.copy.search.finish()
+            self.waited_for_ports = True
         self._copy = with_lasting_offer(self._observer, self.copy)
         copies.keep_apart(self._observer, self.copy)
 

@@ -272,6 +272,22 @@ class ArpListener:
 
 
 @dataclass(slots=True)
+class PortTries:
+    """Our program that tries the ports of one process of a guest, in that life of its node. Moments are ns."""
+
+    job: dict[str, Any]
+    vmid: int
+    booted_at: int
+    life: int
+    since: int
+    asked_at: int
+    tried_at: int = 0
+    found: dict[str, Any] = field(default_factory=dict)
+    """The addresses in its last report."""
+    open_since: dict[int, int] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
 class Node:
     """A hypervisor: its machine, its operating system, and its place in the cluster."""
 
@@ -321,6 +337,7 @@ class Node:
     shutdown: Shutdown | None = None
     """The last orderly shutdown that began; see ``going_down``."""
     arp_listeners: dict[str, ArpListener] = field(default_factory=dict)
+    port_tries: dict[str, PortTries] = field(default_factory=dict)
 
     @property
     def going_down(self) -> Shutdown | None:

@@ -60,8 +60,10 @@ class Neighbour:
     """The program in a copy's closed network."""
 
     nics: list[str]
-    wanted: list[int] | None = None
-    """The ports that it was last told to try; empty for all."""
+    wanted: list[int] = field(default_factory=list)
+    """The ports that it was last told to try."""
+    swept: list[list[int]] = field(default_factory=list)
+    """The first and last ports of the ranges that it goes through."""
     spoken_to: list[int] = field(default_factory=list)
     """Those of them that count only once their application replies."""
     leases: dict[str, str] = field(default_factory=dict)

@@ -302,7 +302,8 @@ def _request_repairs(
                 continue
             is_restarted = ha_state == "started" and (relocates or GuestId.of(sid).is_container)
             is_production = not (sid in site.guests.sids and site.guests[sid].test_guest)
-            if is_restarted and is_production and (refused := Restarts(observer).before_stop({sid: guest.node})):
+            restarts = Restarts(observer, may_search=False)  # a heal has no consent
+            if is_restarted and is_production and (refused := restarts.before_stop({sid: guest.node})):
                 reasons_to_wait.update(refused.values())
                 continue
             move = site.cluster.relocate if relocates else site.cluster.migrate

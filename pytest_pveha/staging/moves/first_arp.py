@@ -1,15 +1,14 @@
-"""See the boot of a restarted VM that has neither an agent nor a probe, by the first ARP packet that it sends."""
+"""Hear by its first ARP packet that a VM which we have shut down is up again, if nothing else shows that."""
 
 from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.base.clock import READ, SECOND, Deadline
+from pytest_pveha.base.clock import READ, Deadline
 from pytest_pveha.base.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles import programs
 from pytest_pveha.handles.backup.closed_network import connected_nics, port_of
 from pytest_pveha.handles.waiting_program import WaitingProgram
-from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
@@ -19,15 +18,15 @@ from pytest_pveha.staging.moves.restarts import OVERDUE, PATIENCE
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.move_harm import UNHEARD
 
-PROGRAM: Final = WaitingProgram("the program that waits for an ARP packet", programs.text("first_arp.py"))
+PROGRAM: Final = WaitingProgram("the program that waits for an ARP packet", programs.joined("first_arp.py"))
 LISTENS: Final = 3600.0
 """Seconds after which the program ends by itself. The VM's shutdown and migration count."""
 
 
 def shows_its_boot(observer: Observer, sid: str, node: str, probes: LivenessProbes) -> bool:
-    """Return whether we would see the VM come back from a restart, by these probes or by ARP. Raises SiteError.
+    """Return whether we may see the VM come back from a restart, by these probes or by its ports. Raises SiteError.
 
-    ARP doesn't stand in for an agent or a probe that has stopped responding, because that VM may be ill.
+    Ports don't stand in for an agent or a probe that has stopped responding, because that VM may be ill.
     """
     if probes.ways:
         return True
@@ -44,52 +43,39 @@ class FirstArp:
 
     Args:
         name: that of a program which listens already.
-        times_boot: whether the VM will start there after ``listen``, so that the packet's time is worth recording.
     """
 
-    def __init__(self, observer: Observer, sid: str, node: str, name: str = "", *, times_boot: bool = False) -> None:
+    def __init__(self, observer: Observer, sid: str, node: str, name: str = "") -> None:
         self._observer = observer
         self._clock = observer.site.clock
-        self._times_boot = times_boot
         self._sid = sid
         self._node = observer.site.nodes[node]
-        self._since = self._clock.now().mono
-        self._name = name or f"pveha-arp-{sid}-{self._since}"
+        self._name = name or f"pveha-arp-{sid}-{self._clock.now().mono}"
 
-    def listen(self, present_node: str) -> bool:
+    def listen(self) -> bool:
         """Start the program, record that we wait for the VM, and return whether the program runs."""
         with self._observer.tolerating(f"we can't listen for the boot of {self._sid}", SiteError):
-            ports = _ports(self._observer, self._sid, present_node)
+            ports = _ports(self._observer, self._sid, self._node.name)
             PROGRAM.start(self._node, self._clock.deadline(READ), name=self._name, nics=ports, seconds=LISTENS)
             line = self._observer.open_offers.get(self._sid) or new_line(self._observer, self._sid)
             keep_open(self._observer, replace(line, listener=(self._node.name, self._name)))
             return True
         return False
 
-    def wait(self, patience: float = PATIENCE) -> bool:
-        """Wait for the packet, and return whether it came.
-
-        Silence is only a warning, because a healthy VM may have nothing to send.
-        """
+    def wait(self, patience: float) -> None:
+        """Wait for the packet. Silence is only a warning, because a healthy VM may have nothing to send."""
         try:
             wait_until(Condition(f"{self._sid} sends an ARP packet", lambda _: self.ask()), patience, self._observer)
         except NotMet, CantTell:
             settle(self._observer, self._sid, UNHEARD(self._sid))
-            return False
-        settle(self._observer, self._sid)
-        return True
+        else:
+            settle(self._observer, self._sid)
 
     def ask(self) -> Answer:
         """Return whether the packet has come. Raises SiteError, also if the program has ended."""
-        asked = self._clock.now().mono
         report = PROGRAM.report(self._node, self._clock.deadline(READ), name=self._name)
         if not report.values:
             return no("it has sent none")
-        if self._times_boot:
-            age = round(report.number("age") * SECOND)
-            what = f"responds/{self._sid}"
-            Seen(what, None, "no", self._since, self._since, "move").write_to(self._observer.write)
-            Seen(what, "no", "yes", asked - age, self._clock.now().mono - age, "move").write_to(self._observer.write)
         return yes(f"it has the address {report.word('address')}")
 
 
@@ -109,7 +95,7 @@ def before_start(observer: Observer, sids: Iterable[str]) -> None:
         with observer.tolerating(f"we listen for {sid} after its start", SiteError):
             row = cluster.guests().get(sid)
             if row is not None and cluster.guest_status(sid, row.node) == "stopped":
-                FirstArp(observer, sid, row.node).listen(row.node)
+                FirstArp(observer, sid, row.node).listen()
 
 
 def hear_restarted(observer: Observer) -> None:
@@ -148,4 +134,4 @@ def _listener(observer: Observer, sid: str) -> tuple[FirstArp, Deadline] | None:
             if former_node == node:
                 return former, clock.deadline(max(PATIENCE - uptime, 0.0))
     first_arp = FirstArp(observer, sid, node)
-    return (first_arp, clock.deadline(PATIENCE)) if first_arp.listen(node) else None
+    return (first_arp, clock.deadline(PATIENCE)) if first_arp.listen() else None

@@ -104,8 +104,6 @@ class GuardedMoves:
         """How each guest responded before we shut it down."""
         self.taken_over: set[str] = set()
         """The guests that somebody else has stopped, moved or removed while we moved them."""
-        self.unheard: list[str] = []
-        """The VMs that sent no ARP packet after our restart. They may be down, so we restart no more such VMs."""
         self.moved = LaterWatch(self._observer)
         """Goes on watching the guests that have worked since their move."""
         self.restarts = Restarts(self._observer)

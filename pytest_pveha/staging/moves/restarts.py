@@ -13,8 +13,10 @@ from pytest_pveha.handles.network.used_servers import Cards
 from pytest_pveha.logbook.kinds import OfferLine
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.boot_watch import BootWatch
+from pytest_pveha.observe.concurrent_waits import Steps, side_by_side
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.failover.mobility import would_stay_down
+from pytest_pveha.observe.network_ports import PortSearch
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offer_comparison import STEADY
 from pytest_pveha.observe.offers import Offer, read_offer
@@ -22,7 +24,7 @@ from pytest_pveha.observe.state.addresses import floated_away
 from pytest_pveha.staging.moves.open_offers import keep_open, new_line, running_again, settle
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.lists import listed
-from pytest_pveha.terms.move_harm import SERVICES_LOST
+from pytest_pveha.terms.move_harm import SERVICES_LOST, UNHEARD
 
 PATIENCE: Final = 600.0
 """Seconds from a restarted guest's first response for which we wait for its system and its ports."""
@@ -49,38 +51,52 @@ class Restarts:
 
     Args:
         afterwards: we first look at them long after their start, so we compare their services but time no boot.
+        may_search: whether a consent covers trying all ports of a guest that runs none of our programs.
     """
 
-    def __init__(self, observer: Observer, *, afterwards: bool = False) -> None:
+    def __init__(self, observer: Observer, *, afterwards: bool = False, may_search: bool = True) -> None:
         self._observer = observer
         self._clock = observer.site.clock
         self._afterwards = afterwards
+        self._may_search = may_search
+        self._read_ahead: dict[str, Offer] = {}
         self._stopped: set[str] = set()
         """The guests that we stop, until they run again."""
         self._boots: dict[str, _Boot] = {}
         self.last_advance = 0
         """When the latest service came back, of all the boots that are over (mono ns)."""
+        self.unheard: list[str] = []
+        """The guests that showed no address after our restart. They may be down, so we restart no more such VMs."""
+
+    def read_ahead(self, sid: str, node: str) -> Offer:
+        """Return what the guest offers, and keep that for ``before_stop``. A search for its ports takes minutes."""
+        self._read_ahead |= self._with_ports({sid: read_offer(self._observer, sid, node)}, {sid: node})
+        return self._read_ahead[sid]
 
     def before_stop(self, places: Mapping[str, str], *, may_keep_running: Collection[str] = ()) -> dict[str, str]:
-        """Record what these guests offer on these nodes. Of one that runs none of our programs, only probes will tell.
+        """Record what these guests offer on these nodes: their services, or else their ports.
 
         A guest that isn't compared since its last stop keeps that reading, because it may lack a service now.
 
         Args:
-            may_keep_running: the guests that a fault may not stop at all. They are never refused.
+            may_keep_running: the guests that a fault may not stop at all. They are never refused, and we
+                search none for its ports.
 
         Returns:
             the guests that must not stop, because a service would stay down, each with that sentence.
         """
-        first_readings = {}
+        offers = {}
         for sid, node in places.items():
+            known = self._read_ahead.get(sid)
             self.forget(sid)
             self._stopped.add(sid)
-            if sid in self._observer.open_offers:
-                continue
-            offer = read_offer(self._observer, sid, node)
-            if offer.is_from_inside:
-                first_readings[sid] = offer
+            if sid not in self._observer.open_offers:
+                offers[sid] = known or read_offer(self._observer, sid, node)
+        certain = {sid: node for sid, node in places.items() if sid not in may_keep_running}
+        for sid, offer in self._with_ports(offers, certain).items():
+            if offer.has_network_ports:
+                keep_open(self._observer, replace(new_line(self._observer, sid), offered=offer.to_json()))
+        first_readings = {sid: offer for sid, offer in offers.items() if offer.is_from_inside}
         if first_readings:
             self._observer.pause(APART)
         refused = {}
@@ -94,6 +110,33 @@ class Restarts:
             addresses = _as_rows(self._read_cards(sid, places[sid]))
             keep_open(self._observer, replace(new_line(self._observer, sid), offered=offered, addresses=addresses))
         return refused
+
+    def _with_ports(self, offers: Mapping[str, Offer], places: Mapping[str, str]) -> dict[str, Offer]:
+        """Return the offers, after a search in each of the guests in ``places`` that runs none of our programs."""
+        searches = {}
+        for sid, offer in offers.items():
+            if self._may_search and sid in places and offer.from_network and offer.declared:
+                searches[sid] = PortSearch(self._observer, sid, offer, self._read_cards(sid, places[sid]))
+        if searches:
+            steps = [search.finish() for search in searches.values()]
+            try:
+                side_by_side(self._observer, [*steps, self._looking_during(searches.values())])
+            finally:
+                for search in searches.values():
+                    search.end()
+        return {**offers, **{sid: search.offer for sid, search in searches.items()}}
+
+    def _looking_during(self, searches: Collection[PortSearch]) -> Steps[None]:
+        """Go on timing the guests that boot."""
+
+        def ask(observer: Observer) -> Answer:
+            if not self._boots or all(search.is_over for search in searches):
+                return yes("")
+            self.look(observer.site.cluster.guests())
+            return no("other guests still boot")
+
+        with suppress(NotMet, CantTell):
+            yield Condition("we know the guests' ports", ask, limit=PATIENCE)
 
     def responds(self, sid: str, node: str) -> None:
         """Follow the rest of the guest's boot, if we have stopped it."""
@@ -119,7 +162,9 @@ class Restarts:
     def forget(self, sid: str) -> None:
         """Stop following a guest that was harmed, or that somebody else has taken over. Its offer stays open."""
         self._stopped.discard(sid)
-        self._boots.pop(sid, None)
+        self._read_ahead.pop(sid, None)
+        if boot := self._boots.pop(sid, None):
+            boot.watch.end()
 
     def forget_unseen(self) -> None:
         """Stop following the guests of which the last look has shown nothing."""
@@ -186,10 +231,14 @@ class Restarts:
     def _conclude(self, sid: str) -> None:
         """Record the guest's boot, and name what it has lost. If it can't be asked, its offer stays open."""
         watch = self._boots.pop(sid).watch
+        watch.end()
         self.last_advance = max(self.last_advance, watch.at)
         watch.record(sid, of_copy=False, afterwards=self._afterwards)
         if watch.services and watch.services.missing:
             settle(self._observer, sid, SERVICES_LOST(sid, missing=watch.services.missing), watch.services)
+        elif watch.is_unheard:
+            self.unheard.append(sid)
+            settle(self._observer, sid, UNHEARD(sid))
         elif watch.answer.verdict != "cant_tell":
             settle(self._observer, sid)
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from pytest_pveha.base.clock import heed_interrupt
 from pytest_pveha.logbook.kinds import ChangeLine
-from pytest_pveha.staging.moves.first_arp import FirstArp
+from pytest_pveha.observe.offers import entries_of
 from pytest_pveha.staging.moves.guarded_moves import GuardedMoves, MoveTrouble
 from pytest_pveha.staging.moves.held_settings import hold, ignored_by_ha, release
 from pytest_pveha.staging.moves.mover import Goal, Mover
@@ -24,11 +24,11 @@ def restart(guarded_moves: GuardedMoves, move: PlannedMove, may_go: Callable[[],
     changes = guarded_moves.changes
     site = changes.observer.site
     may_go()
-    ignored = ignored_by_ha(site, move.sid, move.source)
-    first_arp = None if move.liveness.ways else FirstArp(changes.observer, move.sid, move.target, times_boot=True)
-    if ignored is None:  # somebody has told HA otherwise since the decision
-        return guarded_moves.move_all([move], leaving=True, may_go=may_go)
-    if first_arp and (guarded_moves.unheard or not first_arp.listen(move.source)):
+    is_worthwhile = _shows_services(guarded_moves, move)  # that may take minutes, in which HA still protects the VM
+    may_go()
+    ignored = ignored_by_ha(site, move.sid, move.source)  # None if somebody has told HA otherwise since the decision
+    if ignored is None or not is_worthwhile:
+        guarded_moves.restarts.forget(move.sid)
         return guarded_moves.move_all([move], leaving=True, may_go=may_go)
     changes.open(ignored)
     heed_interrupt(site.clock)
@@ -43,9 +43,20 @@ def restart(guarded_moves: GuardedMoves, move: PlannedMove, may_go: Callable[[],
         return trouble
     release(site, ignored)
     changes.close(ignored)
-    if first_arp and move.sid not in guarded_moves.taken_over and not first_arp.wait():
-        guarded_moves.unheard.append(move.sid)
     guarded_moves.restarts.await_boots()
     mover = Mover(changes.observer, changes.dead_men, {move.sid: Goal()})
     mover.reach(f"HA manages {move.sid} again")
     return MoveTrouble(failed=mover.failed)
+
+
+def _shows_services(guarded_moves: GuardedMoves, move: PlannedMove) -> bool:
+    """Return whether we would see the VM's services come back. Otherwise its restart would prove nothing."""
+    observer = guarded_moves.changes.observer
+    if guarded_moves.restarts.unheard and not move.liveness.ways:
+        return False
+    offer = guarded_moves.restarts.read_ahead(move.sid, move.source)
+    is_probed = any(guest.probes or guest.served_slowly for guest in entries_of(observer.site, move.sid))
+    if offer.from_network and not (offer.has_network_ports or is_probed):
+        observer.tell("", f"{move.sid} migrates live. We see no port of it, so a restart would prove nothing.")
+        return False
+    return True

@@ -13,7 +13,7 @@ from pytest_pveha.faults.verbs import Faults
 from pytest_pveha.handles.guests.guest import Guests, TcpProbe
 from pytest_pveha.logbook.kinds import BootLine
 from pytest_pveha.observe.copies import answers_inside, heard_from, keep_apart
-from pytest_pveha.readiness.booted_copies import boot_ends
+from pytest_pveha.readiness.booted_copies import boot_ends, with_lasting_offer
 from pytest_pveha.readiness.copies import apart
 from pytest_pveha.scenario.target_needs import NEEDS, TargetSurvey
 from pytest_pveha.sim.world import bridges
@@ -60,7 +60,10 @@ class Home(Standby):
     def restore(self, *, connected=True):
         with guest_restored(Faults(self), self.site.guests[self.sid], connected=connected) as copy:
             wait(self.world, 60)
-            return copy
+            if copy.search is None:
+                return copy
+            wait(self.world, 90)  # for the ports of two addresses
+            return with_lasting_offer(self.observer, copy)
 
     def boot(self, copy):
         keep_apart(self.observer, copy)
@@ -83,13 +86,22 @@ def test_a_vm_without_an_agent_responds_with_its_own_macs_and_our_name():
     config = config_of(home.world, home.world.guests[9000])
     assert (config["net0"], config["name"], config["onboot"]) == (f"virtio={MAC},bridge={name},tag=20", copy.tag, "0")
     assert (home.plugs, bridge.up) == ({"net0": "closed", "net1": "closed"}, False)
-    assert heard_from(home.observer, copy, ()).ports == {22, 80}
+    assert heard_from(home.observer, copy, ()).ports == copy.offer.ports == {22, 80}
+    address_of = home.world.network.guest_address
+    assert (bridge.neighbour.leases, home.node.port_tries) == (
+        {"tap9000i0": address_of(101), "tap9000i1": address_of(101, "net1")},
+        {},
+    )
     assert apart(copy).ask(home.observer).verdict == "yes"
 
 
 @pytest.mark.parametrize(
     ("host", "port", "tried", "warning"),
-    [("10.1.2.3", 80, {80}, []), ("10.1.2.3", 5432, {5432}, ["copy-ports-closed"]), ("127.0.0.1", 2280, set(), [])],
+    [
+        ("10.1.2.3", 80, {22, 80}, []),
+        ("10.1.2.3", 5432, {22, 80, 5432}, ["copy-ports-closed"]),
+        ("127.0.0.1", 2280, {22, 80}, []),
+    ],
     ids=["open", "shut", "forwarded"],
 )
 def test_the_ports_of_its_probes_are_tried_and_a_shut_one_only_warns(host, port, tried, warning):
@@ -99,10 +111,8 @@ def test_the_ports_of_its_probes_are_tried_and_a_shut_one_only_warns(host, port,
     home.observer = FakeObserver(home.site)
     copy = home.restore()
     assert (copy.offer.ports, home.boot(copy)) == (tried, "yes")
-    if tried:
-        findings = boot_ends(replace(copy, patience=3)).ask(home.observer).findings
-        assert [finding.code for finding in findings if finding.level == "warning"] == warning
-        assert len(findings) == len(warning)
+    findings = boot_ends(replace(copy, patience=3)).ask(home.observer).findings
+    assert [(finding.code, finding.level) for finding in findings] == [(code, "warning") for code in warning]
 
 
 def boot_of(home, copy, patience=400):
@@ -116,6 +126,26 @@ def boot_of(home, copy, patience=400):
     answer = boot_ends(replace(copy, patience=patience)).ask(home.observer)
     (line,) = BootLine.each(home.observer.written(BootLine.KIND))
     return [finding.code for finding in answer.findings], line.services, (line.at - began) / SECOND
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mute", [{}, {"agent": True, "guest_exec": False}, {"sid": "ct:101", "programs": False}])
+@pytest.mark.parametrize(("starts", "missing"), [("yes", []), ("not in the backup", ["port 5432"])])
+def test_a_copy_must_open_the_ports_that_its_original_offers_today(mute, starts, missing):
+    home = Home(**mute, services=[{"port": 5432, "late": 50, "starts": starts}])
+    codes, services, seconds = boot_of(home, home.restore(), patience=100)
+    assert (services.from_network, services.missing, services.is_complete) == (True, missing, not missing)
+    assert (codes, seconds > 50) == (["copy-ports-closed"] if missing else [], not missing)
+
+
+@pytest.mark.parametrize(
+    ("home", "is_searched"), [({}, True), ({"consent": RELEASED_CONSENT}, False), ({"agent": True}, False)]
+)
+def test_we_try_an_originals_ports_only_if_its_copy_is_compared_by_them(home, is_searched):
+    home = Home(**home)
+    with guest_restored(Faults(home), home.site.guests[SID], connected=True):
+        assert bool(home.node.port_tries) == is_searched
+    assert home.node.port_tries == {}
 
 
 @pytest.mark.slow

@@ -174,7 +174,9 @@ def test_a_slow_service_isnt_taken_for_one_that_waits():
 @pytest.mark.slow
 def test_a_late_port_of_a_vm_without_an_agent_counts():
     outcome = restored(guest("vm:101", agent=False) | {"services": [{"port": 8080, "late": 200}]}, within="10 min")
-    assert boots(outcome)["vm:101"]["high"] >= 210
+    boot = boots(outcome)["vm:101"]
+    assert boot["services"] == {"ports": [22, 80, 8080], "compared": True, "from_network": True}
+    assert (210 <= boot["high"] < 225, boot["ended"]) == (True, True)
 
 
 @pytest.mark.slow
@@ -292,7 +294,7 @@ def test_a_worker_that_asks_for_more_after_the_last_port_is_noted():
 
 
 @pytest.mark.slow
-def test_a_vm_without_an_agent_may_need_each_guest_that_it_asks_for():
+def test_a_vm_without_an_agent_needs_only_the_guests_without_which_it_lacks_a_port():
     outcome = restored(
         guest("vm:101", needs="vm:104", agent=False),
         guest("vm:102", needs="vm:104", gives_up=True, agent=False),
@@ -303,7 +305,8 @@ def test_a_vm_without_an_agent_may_need_each_guest_that_it_asks_for():
         within="4 min",
     )
     found = {sid: (group.get("needs"), group.get("gives_up")) for sid, group in groups(outcome).items()}
-    assert [found[f"vm:10{number}"] for number in (1, 2, 3)] == [(["vm:104"], gives) for gives in (None, True, None)]
+    assert [found[f"vm:10{number}"] for number in (1, 2, 3)] == [(["vm:104"], None), (["vm:104"], True), (None, None)]
+    assert groups(outcome)["vm:103"]["also_asked"] == ["vm:104"]
     assert found["vm:105"] == (["vm:106"], None)
     assert ["resumes" in groups(outcome)[sid] for sid in ("vm:101", "vm:103")] == [True, False]
     assert boots(outcome)["vm:103"]["high"] < 30
@@ -311,24 +314,23 @@ def test_a_vm_without_an_agent_may_need_each_guest_that_it_asks_for():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("gives_up", [False, True])
-def test_only_a_further_dynamic_port_shows_that_a_vm_without_an_agent_gave_up(gives_up):
+def test_a_port_that_changes_doesnt_stand_in_for_one_that_waits_or_gives_up(gives_up):
     services = [{"port": 55000, "random_port": True}, {"port": 50000, "needs": "vm:102", "gives_up": gives_up}]
     outcome = restored(guest("vm:101", agent=False) | {"services": services}, guest("vm:102"), within="4 min")
     assert groups(outcome)["vm:101"].get("gives_up", False) is gives_up
 
 
 @pytest.mark.slow
-def test_a_firewall_hides_neither_the_needs_of_a_copy_nor_its_group():
-    hidden = guest("vm:101", needs=["vm:102", "vm:103"], agent=False, firewall=True)
-    outcome = restored(hidden, guest("vm:102"), guest("vm:103", ha=False), within="4 min")
+def test_a_firewall_that_hides_every_port_leaves_a_boot_unseen_and_fails_nothing():
+    hidden = guest("vm:101", needs="vm:102", agent=False, firewall=True)
+    outcome = restored(hidden, guest("vm:102"), within="4 min")
     assert set(verdicts(outcome).values()) == {"accepted"}, outcome.output
-    boot = boots(outcome)["vm:101"]
-    assert (boot["group"]["needs"], boot["group"]["unmet"], boot["shared"]["copies"]) == (["vm:102"], ["vm:103"], 2)
-    assert (boot["high"] < 30, "ended" in boot, "unfinished" in boot) == (True, False, False)
+    assert {"services", "ended"}.isdisjoint(boots(outcome)["vm:101"] or {})
+    assert "needs" not in groups(outcome)["vm:101"]
 
 
 @pytest.mark.slow
-def test_we_cant_tell_whether_a_vm_without_an_agent_needs_a_guest_outside_ha():
+def test_a_vm_without_an_agent_lacks_a_port_without_a_guest_outside_ha():
     outcome = restored(
         guest("vm:101", needs="vm:104", agent=False),
         guest("vm:102", needs="vm:101"),

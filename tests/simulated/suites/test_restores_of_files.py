@@ -55,11 +55,13 @@ def test_a_vm_without_an_agent_is_timed_by_its_ports_and_its_silence_fails_nothi
         blocks = site(boot_within="3 min") | {"guests": guests}
         inventory = here.inventory(blocks, backup={"files": True}, guests=played, defects=[str(hidden)])
         outcome = whole_run.run(inventory, here, "-k", "test_restored_beside", "--pveha-restore-all")
+        assert (outcome.folder / "changes.log").read_text().count("pveha-ports-vm:101") == 1
     restores = {test["id"][-7:-1]: test for test in outcome.verdict["tests"] if "test_restored" in test["id"]}
     assert [restores[sid]["verdict"] for sid in ("vm:101", "vm:102")] == ["accepted", "not proven"], outcome.output
     assert "restore-no-response" in [finding["code"] for finding in restores["vm:102"]["findings"]]
     timed, silent = (row["boot"] for row in outcome.verdict["come_back"]["guests"])
-    assert (timed["services"], timed["ended"], silent) == ({"ports": [22, 80, 5432], "compared": False}, True, None)
+    services = {"ports": [22, 80, 5432], "compared": True, "from_network": True}
+    assert (timed["services"], timed["ended"], silent) == (services, True, None)
     assert 30 < timed["high"] < 90
 
 

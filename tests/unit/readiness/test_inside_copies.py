@@ -42,7 +42,9 @@ HEADER = "  sl  local_address rem_address   st tx_queue rx_queue\n"
 SSH = "   0: 00000000:0016 00000000:0000 0A 00000000:00000000\n"
 WEB6 = f"   0: {'0' * 32}:0050 {'0' * 32}:0000 0A 00000000:00000000\n"
 RANDOM = "   1: 00000000:B3E1 00000000:0000 0A 00000000:00000000\n"
+SHELL: Programs = {"/bin/sh": (0, f"/proc/self/stat:9 (grep) R 1 {'0 ' * 17}5000 0\n")}
 LINUX: Programs = {
+    **SHELL,
     "systemctl is": (0, "running\n"),
     "systemctl list": (0, ""),
     "grep": (0, HEADER + SSH + WEB6),
@@ -143,6 +145,13 @@ def test_a_guest_without_the_means_is_not_checked(programs: Programs) -> None:
     assert [answer.verdict for answer in answers(programs, programs)] == ["not_there"]
 
 
+@pytest.mark.parametrize("shell", [CannotRun("it has no /bin/sh"), (127, "")], ids=["no shell", "no listing"])
+def test_a_guest_whose_processes_we_cant_read_is_like_one_that_runs_no_programs(shell: Output) -> None:
+    observer = fake_observer(inside=lambda sid, node: system(sid, {**LINUX, "/bin/sh": shell}))
+    offer = read_offer(observer, WEB.sid, "n2")
+    assert (offer.is_from_inside, offer.from_network, offer.ports) == (False, True, set())
+
+
 FORBIDDEN: Programs = {"": AgentForbids("Command guest-exec has been disabled")}
 
 
@@ -180,7 +189,7 @@ def test_a_timers_job_that_fails_in_the_copy_is_no_lost_service() -> None:
 
 
 def test_the_ports_show_the_boot_of_a_guest_without_systemd() -> None:
-    (answer,) = answers({"grep": LINUX["grep"]}, {"grep": [(0, HEADER + SSH), LINUX["grep"]]})
+    (answer,) = answers({**SHELL, "grep": LINUX["grep"]}, {"grep": [(0, HEADER + SSH), LINUX["grep"]]})
     assert answer.verdict == "yes"
 
 

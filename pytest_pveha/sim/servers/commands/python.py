@@ -3,7 +3,7 @@
 import json
 
 from pytest_pveha.base.clock import SECOND
-from pytest_pveha.sim.servers.commands import pings, rbd
+from pytest_pveha.sim.servers.commands import offered_ports, pings, rbd
 from pytest_pveha.sim.servers.commands.registry import command
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world import bridges, guest_services
@@ -22,6 +22,7 @@ def _python3(call: Invocation) -> Result:
         "# pveha-ceph-load 1": rbd.load,
         "# pveha-neighbour 1": _neighbour,
         "# pveha-first-arp 1": _first_arp,
+        "# pveha-offered-ports 1": offered_ports.play,
         "# pveha-pings 1": pings.play,
     }
     is_piped = call.args[:2] == ["-I", "-"] and len(call.args) == 4
@@ -43,12 +44,17 @@ def _neighbour(call: Invocation) -> Result:
     if call.args[2] == "connect":
         bridge.neighbour.peers = job["peers"]
         return Result()
+    if call.args[2] == "expect":
+        bridge.neighbour.leases |= job["leases"]
+        return Result()
     wanted = bridge.neighbour.wanted
     bridge.neighbour.wanted = job["ports"]
+    swept = [range(first, last + 1) for first, last in bridge.neighbour.swept]
+    bridge.neighbour.swept = job["swept"]
     spoken_to = bridge.neighbour.spoken_to
     bridge.neighbour.spoken_to = job["spoken_to"]
     addresses = []
-    ports = []
+    sockets = []
     for guest in world.guests.values():
         plugged = [key for key, nic in bridges.nics(world, guest).items() if nic.get("bridge") in job["bridges"]]
         is_heard = any(bridges.port_of(guest, key) in bridge.neighbour.nics for key in plugged)
@@ -56,12 +62,12 @@ def _neighbour(call: Invocation) -> Result:
             continue
         own = bridges.copy_address(world, guest)
         addresses.append(own if own and guest_services.has_network(world, guest) else _LINK_LOCAL)
-        if own and wanted is not None:
+        if own:
             mute = set(spoken_to).difference(guest_services.replying(world, guest))
             accepting = set(guest_services.accepting(world, guest)) - mute
-            ports += [port for port in accepting if not wanted or port in wanted]
+            sockets += [(own, port) for port in sorted(accepting) if any(port in tried for tried in (wanted, *swept))]
     asked = {address: [one.tries, one.pause, one.via] for address, one in bridge.neighbour.asked.items()}
-    report = {"addresses": addresses, "ports": sorted(ports), "asked": asked, "gave_way": bridge.neighbour.gave_way}
+    report = {"addresses": addresses, "sockets": sockets, "asked": asked, "gave_way": bridge.neighbour.gave_way}
     return Result(out=json.dumps(report) + "\n")
 
 

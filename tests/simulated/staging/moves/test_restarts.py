@@ -9,17 +9,18 @@ from pytest_pveha.base.errors import HealFailed, Interrupted, PreflightRefused
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.handles.guests import guest_processes
 from pytest_pveha.handles.guests.guest import Guest as WatchedGuest
-from pytest_pveha.logbook.kinds import BootLine, Seen, Services
+from pytest_pveha.logbook.kinds import BootLine, Services
 from pytest_pveha.logbook.open_runs import lost_offers, open_offers
 from pytest_pveha.observe.offers import Offer
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.scenario.restarted_guests import RestartedGuests
 from pytest_pveha.sim.world import guest_programs, guest_services
-from pytest_pveha.sim.world.guest_services import EARLY, serves_all
+from pytest_pveha.sim.world.guest_services import serves_all
 from pytest_pveha.sim.world.model import Guest
 from pytest_pveha.staging.healing.lost_services import require_services_back
 from pytest_pveha.staging.healing.since_the_run import recall
 from pytest_pveha.staging.moves.restarts import PATIENCE
+from pytest_pveha.staging.moves.undo import start_stopped
 from tests.simulated.staging.moves.night_kit import HOME, Night, guest, local
 from tests.support.moves_kit import CONSENT
 
@@ -29,6 +30,7 @@ LOST = "services-lost-by-restart"
 UNHEARD = "unheard-after-restart"
 RESTART = {"consent": CONSENT | {"restart_once": ["vm:110"]}}
 CLEAN_STOP = {"consent": CONSENT | {"clean_stops": ["ct:110"]}}
+BY_PORTS = Services([22, 80], compared=True, from_network=True)
 OF_SYSTEM = ["nginx.service", "ssh.service"]
 
 
@@ -291,50 +293,76 @@ def test_what_had_failed_before_or_came_and_went_is_no_loss() -> None:
 
 
 @pytest.mark.parametrize("mute", [{"agent": False}, {"guest_exec": False}, {"programs": False}])
-def test_we_dont_wait_for_a_vm_that_runs_none_of_our_programs(mute: dict[str, bool]) -> None:
+def test_a_vm_that_runs_none_of_our_programs_is_compared_by_its_ports(mute: dict[str, bool]) -> None:
     night = Night(local(110, **mute))
     night.empty()
-    assert (night.end(), boots(night)) == ([], [])
+    assert (night.end(), [boot.services for boot in boots(night)]) == ([], [BY_PORTS])
     assert since_its_start(night, night.site.clock.now().mono) < PATIENCE / 4
+    assert not any(node.port_tries for node in night.world.nodes.values())
 
 
 def test_a_distroless_container_responds_and_moves() -> None:
     night = Night(guest(110, kind="ct", ha=True, programs=False))
     night.site.inside("ct:110", night.where(110)).ping()
     night.empty()
-    assert (night.end(), night.harm, boots(night)) == ([], [], [])
+    assert (night.end(), night.harm, [boot.services for boot in boots(night)]) == ([], [], [BY_PORTS] * 2)
 
 
-def without_agent_or_probe() -> Night:
+def without_agent_or_probe(**more) -> Night:
     only_process = WatchedGuest("vm:110", "gold", None, (), process=True)
-    night = Night(guest(110, ha=True, agent=False, boot_seconds=100), blocks=RESTART, watched=[only_process])
+    night = Night(guest(110, ha=True, agent=False, boot_seconds=100, **more), blocks=RESTART, watched=[only_process])
     night.sim.replace("guest_reachable", lambda reachable, vm, node: reachable and vm.vmid != 110)
     return night
 
 
-def responses(night: Night) -> list[Seen]:
-    seen = [Seen.from_json(line.data) for line in night.lines if line.kind == Seen.KIND]
-    return [change for change in seen if (change.what, change.new) == ("responds/vm:110", "yes")]
+def is_mute_after_its_restart(night: Night) -> None:
+    night.sim.replace("sends_arp", lambda sends, vm: all(process.is_from_before for process in vm.processes.values()))
 
 
-def test_the_first_arp_packet_times_a_vm_without_agent_or_probe() -> None:
-    night = without_agent_or_probe()
+def test_its_last_port_times_a_vm_without_agent_or_probe() -> None:
+    night = without_agent_or_probe(services=[{"port": 5432, "late": 90}])
     night.empty()
-    (heard,) = responses(night)
-    assert [since_its_start(night, moment) for moment in heard.span] == pytest.approx([100 * EARLY] * 2, abs=1)
-    assert (UNHEARD, "vm:110") not in night.harm
+    (boot,) = boots(night)
+    assert (boot.ended, boot.services) == (True, replace(BY_PORTS, ports=[22, 80, 5432]))
+    assert 190 <= since_its_start(night, boot.at) < 205
+    assert {LOST, UNHEARD}.isdisjoint(code for code, _ in night.harm)
 
 
-def test_a_vm_that_sends_no_arp_packet_gets_a_warning_and_no_time() -> None:
-    night = without_agent_or_probe()
-    night.sim.replace("sends_arp", lambda sends, vm: False)
+def test_a_port_that_our_restart_has_lost_keeps_the_cluster_dirty_until_it_opens() -> None:
+    night = without_agent_or_probe(services=[{"port": 5432, "starts": "fails"}])
     night.empty()
-    assert (responses(night), night.end()) == ([], [])
+    assert ((LOST, "vm:110") in night.harm, night.end()) == (True, [])
+    recall(night.observer, night.lines)
+    with pytest.raises(HealFailed, match="vm:110 still lacks port 5432 since our restart\\."):
+        require_services_back(night.observer)
+    vm = night.world.guests[110]
+    vm.spec = replace(vm.spec, services=(replace(vm.spec.services[0], starts="yes"),))
+    require_services_back(night.observer)
+    assert lost_offers(night.lines) == []
+
+
+def test_a_port_that_changes_with_each_boot_is_not_lost() -> None:
+    night = without_agent_or_probe(services=[{"port": 40000, "random_port": True}])
+    night.empty()
+    assert boots(night)[0].services == replace(BY_PORTS, running=["its changing ports"])
+
+
+def test_a_vm_of_which_we_see_no_port_isnt_restarted_in_vain() -> None:
+    night = without_agent_or_probe(firewall=True)
+    night.empty()
+    assert (night.told("guest_migrated"), boots(night), open_offers(night.lines)) == ([110], [], {})
+
+
+def test_a_vm_that_we_dont_find_again_gets_a_warning_and_no_time() -> None:
+    night = without_agent_or_probe()
+    is_mute_after_its_restart(night)
+    night.empty()
+    assert (boots(night), night.end(), lost_offers(night.lines)) == ([], [], [])
     assert (UNHEARD, "vm:110") in night.harm
 
 
-@pytest.mark.parametrize(("sends_arp", "restarts"), [(True, 2), (False, 1)])
-def test_a_second_vm_without_a_probe_restarts_only_if_we_have_heard_the_first(sends_arp: bool, restarts: int) -> None:
+@pytest.mark.parametrize(("is_heard", "restarts"), [(True, 2), (False, 1)])
+def test_a_second_vm_without_a_probe_restarts_only_if_we_have_heard_the_first(is_heard: bool, restarts: int) -> None:
     sids = ["vm:110", "vm:111"]
     night = Night(
         guest(110, ha=True, agent=False),
@@ -343,7 +371,8 @@ def test_a_second_vm_without_a_probe_restarts_only_if_we_have_heard_the_first(se
         watched=[WatchedGuest(sid, "gold", None, (), process=True) for sid in sids],
     )
     night.sim.replace("guest_reachable", lambda reachable, vm, node: reachable and vm.sid not in sids)
-    night.sim.replace("sends_arp", lambda sends, vm: sends_arp)
+    if not is_heard:
+        is_mute_after_its_restart(night)
     night.empty()
     assert (len(night.told("guest_process_stop")), len(night.told("guest_migrated"))) == (restarts, 2 - restarts)
 
@@ -377,25 +406,39 @@ def test_a_heal_knows_the_floating_address_that_a_guest_had() -> None:
 
 
 @pytest.mark.parametrize("ending", [Night.end, Night.heal])
-@pytest.mark.parametrize("sends_arp", [True, False])
-def test_after_an_interruption_a_vm_without_an_agent_is_heard_or_named(ending, sends_arp: bool) -> None:
+@pytest.mark.parametrize("is_heard", [True, False])
+def test_after_an_interruption_a_vm_without_an_agent_is_heard_or_named(ending, is_heard: bool) -> None:
     night = without_agent_or_probe()
-    night.sim.replace("sends_arp", lambda sends, vm: sends_arp)
+    if not is_heard:
+        is_mute_after_its_restart(night)
     interrupt_in_its_boot(night)
-    assert (ending(night), (UNHEARD, "vm:110") in night.harm, open_offers(night.lines)) == ([], not sends_arp, {})
+    assert (ending(night), (UNHEARD, "vm:110") in night.harm, open_offers(night.lines)) == ([], not is_heard, {})
 
 
-def test_a_heal_listens_anew_if_the_program_has_ended() -> None:
-    night = without_agent_or_probe()
+def test_a_heal_compares_the_ports_although_the_program_has_ended() -> None:
+    night = without_agent_or_probe(services=[{"port": 5432, "starts": "fails"}])
     interrupt_in_its_boot(night, unnoticed=200)
-    night.world.nodes[night.where(110)].arp_listeners.clear()
-    assert (night.heal(), (UNHEARD, "vm:110") in night.harm, open_offers(night.lines)) == ([], False, {})
+    assert (night.heal(), (LOST, "vm:110") in night.harm, open_offers(night.lines)) == ([], True, {})
+
+
+def shut_down_without_a_port() -> Night:
+    night = Night(local(110, agent=False, firewall=True))
+    night.sim.replace("guest_reachable", lambda reachable, vm, node: reachable and vm.vmid != 110)
+    return night
 
 
 @pytest.mark.parametrize("sends_arp", [True, False])
-def test_a_vm_without_an_agent_that_we_shut_down_is_heard_or_named(sends_arp: bool) -> None:
-    night = Night(local(110, agent=False))
-    night.sim.replace("guest_reachable", lambda reachable, vm, node: reachable and vm.vmid != 110)
+def test_a_vm_without_a_port_that_we_shut_down_is_heard_or_named(sends_arp: bool) -> None:
+    night = shut_down_without_a_port()
     night.sim.replace("sends_arp", lambda sends, vm: sends_arp)
     night.empty()
     assert (night.end(), night.harm) == ([], [] if sends_arp else [(UNHEARD, "vm:110")])
+
+
+def test_a_heal_listens_anew_if_the_program_has_ended() -> None:
+    night = shut_down_without_a_port()
+    night.empty()
+    start_stopped(night.changes)
+    night.site.clock.sleep(200)
+    night.world.nodes[night.where(110)].arp_listeners.clear()
+    assert (night.heal(), (UNHEARD, "vm:110") in night.harm, open_offers(night.lines)) == ([], False, {})
