@@ -60,6 +60,6 @@ def had_boot(site: Evidence, sid: str, run: SourceRun) -> bool:
 
 
 def _is_fast_enough(forecast: GuestRecovery) -> bool:
-    is_timed = forecast.boot is not None and not (forecast.was_still_booting or forecast.boot.missing)
+    is_timed = forecast.boot is not None and forecast.boot.can_prove
     rto = forecast.outlook.rto
     return is_timed and forecast.in_time is not InTime.NO and (rto is None or forecast.latest <= rto)

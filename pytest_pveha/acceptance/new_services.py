@@ -28,7 +28,7 @@ def new_services(site: Evidence, sid: str) -> list[str]:
     # the signed boot keeps the services of an earlier restart, and takes only the time from a later copy
     newest = run.entry.times.boots[sid]
     known = _listed(newest)
-    if signed.shows_services and newest.services:  # nothing would tell the reader what that copy has lacked
+    if signed.shows_services and newest.services:  # no other gap would name what that copy has lacked
         known = {*newest.services.running, *newest.services.not_awaited}
     return _without(today, known | _listed(signed))
 

@@ -1,7 +1,6 @@
 """The owner's answer by all runs of a site, for the record and the page of all sites."""
 
 from dataclasses import replace
-from math import ceil
 
 from pytest_pveha.acceptance.attestation import criteria
 from pytest_pveha.acceptance.model import Status
@@ -47,7 +46,7 @@ def signed_times(status: Status) -> dict[str, int]:
     seconds = {}
     for guest in status.of(Kind.GUEST):
         if guest.state is State.PROVEN and guest.id in status.evidence.answers:
-            seconds[guest.id] = ceil(status.evidence.answers[guest.id].forecast.latest)
+            seconds[guest.id] = status.evidence.answers[guest.id].forecast.latest
     return seconds
 
 

@@ -13,11 +13,13 @@ from pytest_pveha.acceptance.proving.guest_obstacles import BootTiming
 from pytest_pveha.acceptance.proving.guests import Guest, guests_of
 from pytest_pveha.acceptance.proving.restores import restorable
 from pytest_pveha.acceptance.proving.shared_software import shared_software
+from pytest_pveha.acceptance.proving.unseen_services import NOT_SHOWN_BY_A_BOOT
 from pytest_pveha.acceptance.refusal_codes import CANNOT_BE_EMPTIED, TOO_COSTLY
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge import classic
 from pytest_pveha.terms import verdicts, words
+from pytest_pveha.terms.come_back import Term
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.pytest_ids import function_of, target_of, without_file
 from pytest_pveha.terms.verdicts import Outcome
@@ -251,8 +253,14 @@ class _Runs:
                 run: ProvingRun | None = self._against_doubt(guest.sid)
             case gaps.MISSES_RTO | gaps.MISSES_NEW_RTO | gaps.TRIAL_FAILED | gaps.ONLY_WARNED:
                 run = self._timing(guest) or QUICK_RUN
-            case gaps.MAY_MISS_RTO | gaps.BOOT_UNFINISHED:
+            case gaps.MAY_MISS_RTO:
+                run = self._after_shortening(guest, gap.fields["rto"])
+            case gaps.BOOT_UNFINISHED | gaps.APPLICATION_UNASKED:
                 run = self._timing(guest)
+            case gaps.ONLY_RESTARTED:
+                run = None if guest.obstacle_of_restore else ProvingRun(restore=guest.sid)
+            case code if code in NOT_SHOWN_BY_A_BOOT:
+                run = self._timing(guest) if guest.obstacle_of_restore else ProvingRun(restore=guest.sid)
             case gaps.RESTORE_RULED_OUT:
                 run = ProvingRun(restore=guest.sid)
             case gaps.BOOT_UNSEEN:
@@ -262,6 +270,13 @@ class _Runs:
             case _:
                 run = None
         return run
+
+    def _after_shortening(self, late: Guest, rto: float) -> ProvingRun | None:
+        """Return the run that measures the term of its remedy again, which may be another guest's."""
+        term = late.answer.forecast.term_to_shorten(rto) if late.answer else None
+        if term is None or term.name in (Term.LOCK, Term.OTHER_BOOTS, Term.FAILBACK):  # each look reads these
+            return None
+        return self._timing(self._guests.get(term.guest, late))
 
     def _timing(self, guest: Guest) -> ProvingRun | None:
         """Return the run that would time the guest's boot; None if there is none. A copy may spare its node a loss."""

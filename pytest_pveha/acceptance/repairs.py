@@ -107,11 +107,9 @@ def _of_gap(site: Evidence, needed: Requirement, gap: ProofGap) -> Repair:
                 if advice := why.fields.get(REPAIR):
                     replaces = frozenset({(why.code, ANY_SUBJECT), ("migration-required", ANY_SUBJECT)})
                     return Repair(needed.why, advice["remedy"], tuple(advice["commands"]), repair.unblocks, replaces)
-        case gaps.NEEDS_GUEST_WITHOUT_HA | gaps.MAY_NEED_GUEST_WITHOUT_HA:
+        case gaps.NEEDS_GUEST_WITHOUT_HA:
             commands = tuple(command("ha-manager", "add", sid) for sid in gap.fields["needs"])
             remedy = "Make sure that the needed guest can fail over, and add it."
-            if gap.code is gaps.MAY_NEED_GUEST_WITHOUT_HA:
-                remedy = "Install the guest agent, and back it up. Or add the other guest, if that can fail over."
             return replace(repair, remedy=remedy, commands=commands)
         case gaps.NOT_ENABLED if backup := _backup(site, needed.id):
             guest = GuestId.of(needed.id)
@@ -122,6 +120,8 @@ def _of_gap(site: Evidence, needed: Requirement, gap: ProofGap) -> Repair:
             enable = command(*inside, guest.number, "--", "systemctl", "enable", *units, on=_home(site, needed.id))
             remedy = f"Make sure that {listed(units)} runs, enable it, and back the guest up again."
             return replace(repair, remedy=remedy, commands=(enable, backup))
+        case gaps.BACKUP_LACKS_SERVICES | gaps.BACKUP_LACKS_DATA if backup := _backup(site, needed.id):
+            return replace(repair, commands=(backup,))
         case gaps.NO_BACKUP if backup := _backup(site, needed.id):
             return _first_backup(needed.id, backup, repair.unblocks)
         case gaps.BACKUP_UNFIT if backup := _backup(site, sid := needed.id.removeprefix(PREFIX)):

@@ -10,8 +10,9 @@ from pytest_pveha.acceptance.known_boots import had_boot, has_boot, timed_in
 from pytest_pveha.acceptance.model import READY, Status
 from pytest_pveha.acceptance.new_services import has_new_service_since
 from pytest_pveha.acceptance.node_turns import nodes_to_lose
-from pytest_pveha.acceptance.proving.gaps import NEED_DID_NOT_JOIN, NEW_SERVICES
+from pytest_pveha.acceptance.proving.gaps import MAY_LACK_SERVICES, NEED_DID_NOT_JOIN, NEW_SERVICES, SERVICES_UNSEEN
 from pytest_pveha.acceptance.proving.guest_needs import SEEN_IN_A_COPY
+from pytest_pveha.acceptance.proving.unseen_services import NOT_SHOWN_BY_A_BOOT
 from pytest_pveha.acceptance.proving_runs import (
     BACKUP_TRIAL,
     QUICK_RUN,
@@ -490,7 +491,7 @@ class _Job:
     def _restore(self, guest: AdvisedRequirement, sid: str) -> Iterator[_Reason]:
         """Yield the restore of ``sid`` for the guest if it is selected, or as given up after ``TRIES`` runs in vain."""
         test = self.site.restore_test(sid)
-        needs_a_backup = guest.has_gap(NEW_SERVICES, *SEEN_IN_A_COPY)
+        needs_a_backup = guest.has_gap(NEW_SERVICES, *SEEN_IN_A_COPY, *NOT_SHOWN_BY_A_BOOT)
         if restores_in_vain(self.site, sid, of_newest_backup=needs_a_backup) >= TRIES:
             if without_target(test) in self._attempts:
                 text = f"The last {TRIES} restores of {guest.name} didn't prove it."
@@ -511,10 +512,12 @@ def _classic_of(status: AdvisedStatus, test: str) -> AdvisedRequirement | None:
 def may_be_repaired(site: Evidence, guest: AdvisedRequirement) -> bool:
     """Return whether a new copy may show that the guest's obstacle is gone. The signer's exception ends the tries."""
     copied_in = site.copied_in(guest.id)
-    if copied_in is None or guest.state is not State.UNPROVABLE or not guest.has_gap(*SEEN_IN_A_COPY):
+    if copied_in is None or guest.state is not State.UNPROVABLE:
         return False
-    may_have_consent = guest.has_gap(NEED_DID_NOT_JOIN) and not site.would_repeat(copied_in)
-    return may_have_consent or site.is_backed_up_since(guest.id, copied_in)
+    if not guest.has_gap(*SEEN_IN_A_COPY, *NOT_SHOWN_BY_A_BOOT):
+        return False
+    needs_a_line = guest.has_gap(NEED_DID_NOT_JOIN, SERVICES_UNSEEN, MAY_LACK_SERVICES)  # a consent, or a probe
+    return (needs_a_line and not site.would_repeat(copied_in)) or site.is_backed_up_since(guest.id, copied_in)
 
 
 def restores_in_vain(site: Evidence, sid: str, *, of_newest_backup: bool = False) -> int:

@@ -57,7 +57,10 @@ KEPT: Final[Mapping[str, Any]] = {
     },
     "networks": {_EACH: _whole("switch")},
     "switches": {_EACH: {"operator": _OPERATOR}},
-    "guests": {**_whole("id", "name", "found_as", "tier", "ha", "preferred_node", "canary"), "probes": _PROBE},
+    "guests": {
+        **_whole("id", "name", "found_as", "tier", "ha", "starts_alone", "preferred_node", "canary"),
+        "probes": _PROBE,
+    },
     "test_guests": _whole("ids", "template", "bridge"),
     "services": {_EACH: {**_whole("members", "needs", "rto"), "probes": _PROBE}},
     "backup": {**_whole("storage", "tiers", "max_age"), "restore": _RESTORE},

@@ -135,6 +135,8 @@ class Guest(Block):
     ha: bool = True
     """Set it to `false` for a guest that is meant to run without HA, such as a member of a service. It may go down
     with its node, and is probed. No test is about it, and its tier doesn't apply."""
+    starts_alone: bool = False
+    """Declares that its services start without other guests. A restart then proves it without a copy."""
     preferred_node: NodeName | None = None
     """Where the guest should run."""
     canary: bool = False

@@ -3,7 +3,7 @@
 Method: contributing/judging.md.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from pytest_pveha.logbook.kinds import GroupBoot, GuestOutlook, Timed
@@ -25,20 +25,24 @@ class Needs:
     """The guests that its copy asked for, and whose copies weren't there."""
     machines: Sequence[str] = ()
     """The other addresses that its copy asked for in vain."""
+    asked: Sequence[str] = ()
+    """The guests that it asks for, although its services run without them."""
     is_declared: bool = False
     """Whether the inventory's line names all these addresses, so that a restart may stand for the copy."""
 
     @classmethod
-    def of(cls, boot: Timed | None, declared: Collection[str]) -> Needs:
-        """Return the needs of a guest for which the inventory declares these addresses."""
+    def of(cls, boot: Timed | None, outlook: GuestOutlook) -> Needs:
+        """Return the needs of a guest, with what the inventory declares about it."""
         group = boot.group if boot and boot.group else GroupBoot()
         absent = [asked for asked in group.unmet if is_guest(asked)]
         machines = [asked for asked in group.unmet if not is_guest(asked)]
-        if machines and set(machines) <= set(declared):
-            # its copy never worked, so nobody has seen it wait for a guest
-            guests = sorted({*group.needs, *absent})
-            return cls(guests, gives_up=bool(guests), machines=machines, is_declared=True)
-        return cls(group.needs, group.gives_up, group.waited, group.resumes, absent, machines)
+        if not machines or not set(machines) <= set(outlook.outside_needs):
+            return cls(group.needs, group.gives_up, group.waited, group.resumes, absent, machines, group.also_asked)
+        guests = sorted({*group.needs, *absent})
+        if outlook.starts_alone:
+            return cls(machines=machines, asked=guests, is_declared=True)
+        # its copy never worked, so nobody has seen it wait for a guest
+        return cls(guests, gives_up=bool(guests), machines=machines, is_declared=True)
 
 
 def are_kept_apart(guest: GuestOutlook, sid: str, other: GuestOutlook) -> bool:

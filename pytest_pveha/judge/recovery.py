@@ -3,21 +3,33 @@
 Method: contributing/judging.md.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from math import ceil, inf
+from functools import cached_property
+from math import inf
 from typing import Any, Final
 
 from pytest_pveha.judge import boot_contention
 from pytest_pveha.judge.guest_dependencies import Needs, are_kept_apart
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED
-from pytest_pveha.judge.stored_come_back import ComeBack, GuestComeBack, InTime
+from pytest_pveha.judge.signed_time import GuestTimes, Recoveries, Terms, as_signed, seconds_of, shares_of_others
+from pytest_pveha.judge.stored_come_back import ComeBack, GuestComeBack, InTime, TimeTerm
 from pytest_pveha.logbook.kinds import GuestOutlook, RecoveryTimes, Timed
-from pytest_pveha.terms import ha_timers
-from pytest_pveha.terms.come_back import KEEP_OFF, MAY_MISS_RTO, NO_FAILBACK, SHORTER_WAITS, WOULD_MISS_RTO
+from pytest_pveha.terms import ha_timers, words
+from pytest_pveha.terms.come_back import (
+    MAY_MISS_RTO,
+    ONLY_LONGER_RTO,
+    SHORTER,
+    WAITS_FOR,
+    WITH_SHARE,
+    WOULD_MISS_RTO,
+    Term,
+)
 from pytest_pveha.terms.crashed_disks import mount_wait
+from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.grouping import grouped
+from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.verdicts import Outcome
 
 _ELECTION: Final = ha_timers.MASTER_FENCED[1] - ha_timers.FENCED[1]
@@ -35,7 +47,7 @@ def longest_failover(measured: Mapping[str, Timed] | None = None) -> float:
     return max(failovers)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class GuestRecovery:
     """The facts about one guest, and the answer that follows from them. Times count from the loss of its node."""
 
@@ -53,6 +65,8 @@ class GuestRecovery:
     """In a record: why these facts no longer prove the guest."""
     needed: Mapping[str, GuestRecovery] = field(default_factory=dict)
     """All guests that it needs, directly or through others, each without its own ``needed``. See ``with_needs``."""
+    asked: Mapping[str, GuestRecovery] = field(default_factory=dict)
+    """Likewise the further HA guests that it or those only ask for, and all that these need."""
 
     # --- the sum
 
@@ -77,82 +91,98 @@ class GuestRecovery:
         other = self.failovers.get(RecoveryTimes.OTHER)
         return round(self.shortest_boot + (other.low if other else ha_timers.FENCED[0]), 1)
 
-    @property
-    def latest(self) -> float:
-        """The longest expected recovery, if HA restarts it. A boot that was never measured adds nothing."""
-        return self._latest(is_stretched=True)
+    @cached_property
+    def terms(self) -> Terms:
+        """The parts of ``latest``, in whole seconds."""
+        return as_signed(self.sid, self._longest())
 
     @property
+    def latest(self) -> int:
+        """The longest expected recovery in whole seconds, if HA restarts it. An unmeasured boot adds nothing."""
+        return round(seconds_of(self.terms))
+
+    @cached_property
     def latest_as_timed(self) -> float:
         """The same if HA started the same guests at once as when the boots were timed."""
-        return self._latest(is_stretched=False)
+        return seconds_of(as_signed(self.sid, self._longest(other_boots=0.0)))
 
-    def _latest(self, *, is_stretched: bool) -> float:
-        """A guest is back no sooner than what it needs, wherever that runs, because guests move."""
-        not_before = self._needs_are_back(is_stretched=is_stretched) + self.needs.resumes if self.needed else 0.0
-        return self._own_latest(is_stretched=is_stretched, not_before=not_before)
+    def _longest(self, **without: Any) -> Terms:
+        """A guest is back no sooner than those that it needs or asks for, wherever they run, because guests move."""
+        recoveries = self._recoveries(**without)
+        asked = [sid for sid, other in self.asked.items() if other._has_a_time]
+        return max(map(recoveries.longest, (self.sid, *asked)), key=seconds_of)
 
-    def _own_latest(self, *, is_stretched: bool, not_before: float = 0.0) -> float:
-        """Return the latest of the ways in which a loss can end, whenever the lost node returns."""
-        boot = self.boot.high if self.boot else 0.0
-        if is_stretched:
-            boot += self.stretch
-        booted_elsewhere = longest_failover(self.failovers) + self.waits + boot
-        ends = [booted_elsewhere + self.lock_wait, not_before]
-        if self.outlook.fails_back_to:
-            ends.append(self._starts_at_home(stopped=max(booted_elsewhere, not_before)) + boot)
-        return round(max(ends), 1)
+    def _recoveries(self, **without: Any) -> Recoveries:
+        """Return the recoveries of this guest and those that it awaits, with other values for these steps."""
+        guests = [self, *(other for other in self.awaited.values() if other._has_a_time)]
+        return Recoveries({guest.sid: replace(guest._times, **without) for guest in guests})
 
     @property
-    def _latest_fence(self) -> float:
-        return longest_failover(self.failovers) - ha_timers.STARTED[1]
+    def _has_a_time(self) -> bool:
+        """A boot that lacked a service has timed only our patience. Its guest is never proven."""
+        return not (self.boot and self.boot.missing)
+
+    @cached_property
+    def _times(self) -> GuestTimes:
+        outlook = self.outlook
+        failover = longest_failover(self.failovers)
+        mount = mount_wait(outlook.late_mounts)
+        return GuestTimes(
+            TimeTerm(Term.FAILOVER.value, failover, measured=failover > longest_failover()),
+            lock=self.lock_wait,
+            queue=self.waits - mount,
+            mount=mount,
+            boot=self.boot.high if self.boot else 0.0,
+            other_boots=self.stretch,
+            resume=self.needs.resumes,
+            needs=self.needs.guests,
+            fails_back=bool(outlook.fails_back_to),
+            fails_back_to_lowest_id=outlook.fails_back_to == outlook.lowest_id,
+        )
 
     @property
     def lock_wait(self) -> float:
         """The seconds that the node with the lowest id adds if it rejoins before its fence; 0 if it can't."""
-        if not self.outlook.lowest_id or self.outlook.rejoins_after > self._latest_fence:
+        latest_fence = longest_failover(self.failovers) - ha_timers.STARTED[1]
+        if not self.outlook.lowest_id or self.outlook.rejoins_after > latest_fence:
             return 0.0
         return ha_timers.LOCKS_ANEW
 
-    def _starts_at_home(self, stopped: float) -> float:
-        """Return when a container has started on its returned node, if HA stopped it just before it was back.
-
-        The CRM took that node's lock for the fence, and the start waits until it has expired. The node with the lowest
-        id counts that from its return, and can also delay the fence itself by a second lifetime of the lock.
-        """
-        lock_ages_from = self._latest_fence
-        if self.outlook.fails_back_to == self.outlook.lowest_id:
-            lock_ages_from = max(stopped, 2 * ha_timers.FENCED[1])
-        first_start = max(stopped + ha_timers.RELOCATED, lock_ages_from + ha_timers.LOCK_TAKEN)
-        return first_start + self.waits - mount_wait(self.outlook.late_mounts)  # it was stopped cleanly
-
     @property
     def if_node_stays_off(self) -> GuestRecovery:
-        """The same guest in a loss that lasts until it is back, as in our own power cuts."""
-        return self._without(lowest_id="", fails_back_to="")
+        """The same guest by itself, in a loss that lasts until it is back, as in our own power cuts."""
+        return replace(self, outlook=replace(self.outlook, lowest_id="", fails_back_to=""), needed={}, asked={})
 
-    def _without(self, **facts: Any) -> GuestRecovery:
-        """Return it with these facts cleared, also for the guests that it needs."""
-        needed = {sid: other._without(**facts) for sid, other in self.needed.items()}
-        return replace(self, outlook=replace(self.outlook, **facts), needed=needed)
+    def term_to_shorten(self, rto: float) -> TimeTerm | None:
+        """Return the largest term that the owner can change; None if the others alone exceed that RTO."""
+        if self._fixed_seconds >= rto:
+            return None
+        return max(filter(self._can_be_changed, self.terms), key=lambda term: term.seconds, default=None)
+
+    @property
+    def _fixed_seconds(self) -> float:
+        return seconds_of(term for term in self.terms if not self._can_be_changed(term))
+
+    def _can_be_changed(self, term: TimeTerm) -> bool:
+        outlook = self.awaited.get(term.guest, self).outlook
+        if term.name == Term.LOCK:  # a guest that is kept off one node still needs two
+            return len(outlook.hosts) > 2
+        if term.name == Term.MOUNT:
+            return outlook.late_mounts > 1
+        return term.name != Term.FAILOVER
 
     def remedy(self, rto: float) -> str:
-        """Return what would bring a late guest within that RTO, if that isn't a shorter boot."""
-        outlook = self.outlook
-        if outlook.fails_back_to and self._without(fails_back_to="").latest_as_timed <= rto:
-            return NO_FAILBACK.format(subject=self.sid, node=outlook.fails_back_to)
-        has_two_other_nodes = len(outlook.hosts) > 2
-        if self.lock_wait and has_two_other_nodes and self._without(lowest_id="").latest_as_timed <= rto:
-            return KEEP_OFF.format(node=outlook.lowest_id)
-        return SHORTER_WAITS if self.mostly_waits else ""
-
-    def _needs_are_back(self, *, is_stretched: bool) -> float:
-        others = self.needed.values()
-        # one that needs this guest in turn is back only after this one's own boot
-        boots = [*others, self] if any(self.sid in other.needs.guests for other in others) else others
-        timed = [guest for guest in boots if not (guest.boot and guest.boot.missing)]  # others are never proven
-        last_boot = max((guest._own_latest(is_stretched=is_stretched) for guest in timed), default=0.0)
-        return last_boot + sum(other.needs.resumes for other in others)
+        """Return what would do most to bring a late guest within that RTO, after the guests that it waits for."""
+        term = self.term_to_shorten(rto)
+        if term is None:
+            return ONLY_LONGER_RTO.format(time=length(self._fixed_seconds))
+        shares = shares_of_others(self.terms)
+        others = [WITH_SHARE.format(guest=sid, time=length(seconds)) for sid, seconds in shares.items()]
+        guest = self.awaited.get(term.guest, self)
+        remedy = SHORTER[Term(term.name)].format(
+            guest=guest.sid, time=length(term.seconds), node=guest.outlook.lowest_id, home=guest.outlook.fails_back_to
+        )
+        return words.joined(WAITS_FOR.format(guests=listed(others)) if others else "", remedy)
 
     @property
     def booted_with(self) -> int:
@@ -176,16 +206,16 @@ class GuestRecovery:
         """Whether HA may start more guests with it than its time allows for. Runs before 0.8 don't know how many."""
         return self.outlook.delay is None and not 0 < self.outlook.starts_together <= self.booted_with
 
-    @property
-    def mostly_waits(self) -> bool:
-        """Whether it waits longer for a free worker and for its mounts than its measured boot takes."""
-        return self.boot is not None and not self.was_still_booting and self.waits > self.boot.high
-
     # --- what it needs
 
-    @property
+    @cached_property
     def needs(self) -> Needs:
-        return Needs.of(self.boot, self.outlook.outside_needs)
+        return Needs.of(self.boot, self.outlook)
+
+    @property
+    def awaited(self) -> dict[str, GuestRecovery]:
+        """All guests that must be proven for this one to be."""
+        return {**self.needed, **self.asked}
 
     @property
     def lacked(self) -> list[str]:
@@ -193,15 +223,28 @@ class GuestRecovery:
         boot = self.boot
         if boot is None:
             return []
-        is_whole = boot.ended and boot.services is not None and boot.services.compared and not boot.missing
-        if self.needs.is_declared and boot.by == Timed.RESTART and is_whole:
+        is_compared = boot.ended and boot.services is not None and boot.services.compared
+        if self.needs.is_declared and boot.by == Timed.RESTART and is_compared and not boot.missing:
             return []
         return list(boot.lacked_alone or ())
 
     @property
-    def shows_services(self) -> bool:
-        """Whether its time holds for all its services. They wait for what we didn't see of the guests that it needs."""
-        return all(guest.boot and guest.boot.leaves_no_doubt for guest in (self, *self.needed.values()))
+    def _only_restarted(self) -> bool:
+        """Whether we saw it boot only while the other guests of its node ran."""
+        boot = self.boot
+        if boot is None or boot.by != Timed.RESTART or boot.lacked_alone is not None:
+            return False
+        return not (boot.after_failover or self.outlook.has_own_node)
+
+    @property
+    def may_need_neighbours(self) -> bool:
+        """Whether nothing shows or says that it does without the guests that fail with it."""
+        return self._only_restarted and not self.outlook.starts_alone
+
+    @property
+    def rests_on_inventory(self) -> bool:
+        """Whether only the inventory says that it needs no other guest."""
+        return self.outlook.starts_alone and (self._only_restarted or self.needs.is_declared)
 
     @property
     def not_kept_apart(self) -> list[str]:
@@ -213,25 +256,32 @@ class GuestRecovery:
         return self.needs.gives_up and bool(self.not_kept_apart)
 
     @property
+    def longest_wait(self) -> float:
+        """The most seconds from its own start until the guests that it needs are back.
+
+        Guests that fail together share their fence and its wait for a lock, and none starts before that.
+        """
+        back = seconds_of(self._recoveries(lock=0.0).of_needs(self.sid))
+        return max(0.0, back - ha_timers.MASTER_FENCED[1])
+
+    @property
     def may_wait_longer(self) -> bool:
         """Whether it may have to wait for its needs longer than its copy was seen to."""
         if self.needs.gives_up or not self.not_kept_apart:
             return False
-        earliest_start = self.earliest - self.shortest_boot
-        # a wait for the lock delays all guests of the node alike
-        return self._without(lowest_id="")._needs_are_back(is_stretched=True) - earliest_start > self.needs.waited
+        return self.longest_wait > self.needs.waited
 
-    @property
+    @cached_property
     def unproven_needs(self) -> list[str]:
-        """The guests that it needs, and whose own facts don't prove them."""
-        linked = with_needs([self, *self.needed.values()])
-        return [sid for sid in self.needed if not linked[sid]._is_proven_but_for_its_needs]
+        """The guests that it awaits, and whose own facts don't prove them."""
+        linked = with_needs([self, *self.awaited.values()])
+        return [sid for sid in self.awaited if not linked[sid]._is_proven_but_for_its_needs]
 
     @property
     def _is_proven_but_for_its_needs(self) -> bool:
         if not self.outlook.ha or self.outlook.why or self.unseen or self.missing_memory:
             return False
-        return self._in_time_by_itself in (InTime.YES, InTime.ONLY_AGENT)
+        return self._in_time_by_itself is InTime.YES
 
     # --- the answer
 
@@ -253,7 +303,7 @@ class GuestRecovery:
     def in_time(self) -> InTime:
         """Whether the guest would be back within its RTO. Only measured times can say "yes" or "no"."""
         answer = self._in_time_by_itself
-        if answer in (InTime.YES, InTime.ONLY_AGENT) and self.needed and self.unproven_needs:
+        if answer is InTime.YES and self.awaited and self.unproven_needs:
             return InTime.UNKNOWN
         return answer
 
@@ -267,11 +317,13 @@ class GuestRecovery:
             return InTime.NO
         if self.latest_as_timed > rto or self.was_still_booting:
             return InTime.MAYBE
-        if boot is None or boot.missing or self.lacked or not self.failovers or self.doubt:
+        if boot is None or not boot.can_prove or self.lacked or self.may_need_neighbours:
+            return InTime.UNKNOWN
+        if not self.failovers or self.doubt:
             return InTime.UNKNOWN
         if self.latest > rto or self.needs.absent_guests or self.may_give_up or self.may_wait_longer:
             return InTime.UNKNOWN
-        return InTime.YES if boot.ended else InTime.ONLY_AGENT
+        return InTime.YES
 
     @property
     def outcome(self) -> Outcome:
@@ -284,7 +336,7 @@ class GuestRecovery:
             return Outcome.WARNING
         if self.in_time is InTime.UNKNOWN:
             return Outcome.NOT_SHOWN
-        if self.in_time is InTime.ONLY_AGENT or self.unseen or self.missing_memory:
+        if self.unseen or self.missing_memory:
             return Outcome.IN_PART
         return Outcome.ACCEPTED
 
@@ -293,12 +345,11 @@ class GuestRecovery:
         if self.in_time is InTime.NO:
             yield WOULD_MISS_RTO(self.sid, rto=self.outlook.rto, least=round(self.at_least, 1))
         elif self.in_time is InTime.MAYBE:
-            late = MAY_MISS_RTO(self.sid, rto=self.outlook.rto, latest=ceil(self.latest))
-            if remedy := self.remedy(self.outlook.rto or 0.0):
-                late = late.advising(remedy)
+            late = MAY_MISS_RTO(self.sid, rto=self.outlook.rto, latest=self.latest)
             if self.was_still_booting:
                 yield late.noting("or longer, because it was still booting when we stopped waiting")
             else:
+                late = late.advising(self.remedy(self.outlook.rto or 0.0))
                 yield late if self.boot else late.noting("plus its boot")
 
     # --- as verdicts and records store it
@@ -317,11 +368,12 @@ class GuestRecovery:
             shown=dict(self.shown),
             boot=self.boot,
             expected=(self.earliest, self.latest) if outlook.restarts else None,
+            terms=self.terms if outlook.restarts else (),
             rto=outlook.rto,
             uses=outlook.uses,
             hosts=outlook.hosts,
             settings=outlook.settings or None,
-            waits=self.waits if outlook.settings or self.needed else None,
+            waits=self.waits if outlook.settings or outlook.restarts else None,
             late_mounts=outlook.late_mounts,
             start_unseen=outlook.start_unseen,
             lacks_memory=self.missing_memory,
@@ -330,6 +382,8 @@ class GuestRecovery:
             kept_from=outlook.kept_from,
             confined_to=outlook.confined_to,
             outside_needs=outlook.outside_needs,
+            starts_alone=outlook.starts_alone,
+            has_own_node=outlook.has_own_node,
             home=outlook.home,
             delay=outlook.delay,
             lowest_id=outlook.lowest_id,
@@ -358,6 +412,8 @@ class GuestRecovery:
             kept_from=row.kept_from,
             confined_to=row.confined_to,
             outside_needs=row.outside_needs,
+            starts_alone=row.starts_alone,
+            has_own_node=row.has_own_node,
             home=row.home,
             delay=row.delay,
             lowest_id=row.lowest_id,
@@ -366,7 +422,7 @@ class GuestRecovery:
         )
         recovery = cls(row.guest, outlook, failovers, row.boot, row.shown, row.doubt, bool(row.came_back_lacking))
         # older rows have their waits only in the total
-        if row.expected and row.expected[-1] > recovery.latest and not recovery.needs.guests:
+        if row.expected and not row.terms and not recovery.needs.guests and row.expected[-1] > recovery.latest:
             waits = recovery.waits + row.expected[-1] - recovery.latest
             return replace(recovery, outlook=replace(outlook, waits=waits))
         return recovery
@@ -400,16 +456,30 @@ def _load(boot: Timed | None) -> float:
 
 
 def with_needs(guests: Iterable[GuestRecovery]) -> dict[str, GuestRecovery]:
-    """Return a site's guests by id, each with all that it needs. A need that isn't among them is never proven."""
-    known = {guest.sid: replace(guest, needed={}) if guest.needed else guest for guest in guests}
+    """Return a site's guests by id, each with all that it awaits. A need that isn't among them is never proven.
+
+    What a guest only asks for doesn't hold up those that only ask for it. Otherwise each guest that reports to a
+    monitor would await all that the monitor polls.
+    """
+    known = {guest.sid: replace(guest, needed={}, asked={}) if guest.awaited else guest for guest in guests}
+    promised = {sid for sid, guest in known.items() if guest.outlook.ha and guest.outlook.rto is not None}
     linked = {}
     for sid, guest in known.items():
-        needed: dict[str, GuestRecovery] = {}
-        waiting = list(guest.needs.guests)
-        while waiting:
-            other = waiting.pop()
-            if other != sid and other not in needed:
-                needed[other] = known.get(other) or GuestRecovery(other, GuestOutlook())
-                waiting += needed[other].needs.guests
-        linked[sid] = replace(guest, needed=dict(sorted(needed.items()))) if needed else guest
+        needed = _with_their_needs(guest.needs.guests, known, without={sid})
+        requests = set(guest.needs.asked).union(*(other.needs.asked for other in needed.values()))
+        asked = _with_their_needs(requests & promised, known, without={sid, *needed})
+        linked[sid] = replace(guest, needed=needed, asked=asked) if needed or asked else guest
     return linked
+
+
+def _with_their_needs(
+    sids: Iterable[str], known: Mapping[str, GuestRecovery], without: Collection[str]
+) -> dict[str, GuestRecovery]:
+    found: dict[str, GuestRecovery] = {}
+    waiting = list(sids)
+    while waiting:
+        sid = waiting.pop()
+        if sid not in without and sid not in found:
+            found[sid] = known.get(sid) or GuestRecovery(sid, GuestOutlook())
+            waiting += found[sid].needs.guests
+    return dict(sorted(found.items()))

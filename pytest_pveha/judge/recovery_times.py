@@ -29,6 +29,7 @@ from pytest_pveha.logbook.kinds import (
     SharedBoot,
     Timed,
 )
+from pytest_pveha.terms.autostart import port_name
 from pytest_pveha.terms.boot_settings import BOOT_STORAGE, boot_storage, changed_settings
 from pytest_pveha.terms.crashed_disks import mount_wait, without_mounts
 from pytest_pveha.terms.expectations import BOOTED, COPY_BOOTS, COPY_RUNS, copy_state, system_state
@@ -143,8 +144,19 @@ def _with_facts_of_copy(boot: Timed, line: BootLine) -> Timed:
     group = line.group
     if group and services.not_enabled:  # that explains the loss, whichever machines the copy happened to ask
         group = replace(group, unmet=())
-    lacked = services.missing if _was_compared(line) else None
-    return replace(boot, lacked_alone=lacked, group=group, not_enabled=services.not_enabled)
+    return replace(boot, lacked_alone=_lacked_alone(line), group=group, not_enabled=services.not_enabled)
+
+
+def _lacked_alone(line: BootLine) -> list[str] | None:
+    """Return what a copy came up without; None if it hasn't shown whether all its services start by themselves."""
+    services = line.services
+    if services is None or not _was_compared(line):
+        return None
+    if line.group and line.group.unmet:  # its own firewall may hide an application too, but that asks for nothing
+        return [*services.missing, *(port_name("tcp", port) for port in services.unanswered)]
+    if services.missing or not (services.unanswered or services.not_in_backup):
+        return services.missing
+    return None
 
 
 def _was_compared(line: BootLine) -> bool:
@@ -180,7 +192,7 @@ def _lost_by_restarts(facts: RunFacts) -> dict[str, Services]:
 
 def _shows_more(copy: Timed, restart: Timed) -> bool:
     """Return whether a guest's copy has shown its system or its services, and the guest's own restart hasn't."""
-    if copy.shows_services and restart.services is None and not restart.unfinished:
+    if copy.shows_services and not (restart.shows_services or restart.missing or restart.unfinished):
         return True
     return copy.shows_system and not restart.shows_system
 
@@ -262,14 +274,39 @@ def _newest_boot(old: Timed | None, new: Timed) -> Timed:
     is_copy_after_restart = old.by == Timed.RESTART and new.by != Timed.RESTART
     if is_copy_after_restart:
         return _with_later_copy(old, new)
+    if old.can_prove and new.by == Timed.LIVE_COPY:  # it shows less, and boots more slowly than the guest would
+        return old
+    is_restart = new.by == Timed.RESTART
     if old.shows_system and not new.ended:  # the new boot wasn't timed to its end, so the old upper bound stays
-        return replace(new, high=max(old.high, new.high), unfinished=old.unfinished or new.unfinished)
-    if old.shows_services and new.services is None:  # a probe of one port doesn't show the later ones
-        with_services = old.services_within or old.high
-        if new.high > with_services:
-            return replace(new, services=old.services, services_within=with_services)
-        return replace(new, services=old.services, high=with_services)
+        longer = replace(new, high=max(old.high, new.high), unfinished=old.unfinished or new.unfinished)
+        is_first_response = is_restart and not (new.unfinished or new.services)
+        return _showing(longer, old) if is_first_response and old.can_prove else longer
+    if is_restart and old.shows_services and _is_explained_by(new, old):
+        return _showing(replace(new, high=max(new.high, old.services_within or old.high)), old)
     return new
+
+
+def _is_explained_by(new: Timed, complete: Timed) -> bool:
+    """Return whether an earlier boot has shown all that the new one left in doubt.
+
+    A probe of one port doesn't show the later ones, and a restart doesn't show the application behind Docker's port.
+    """
+    if new.services is None or not new.services.compared:
+        return not new.missing
+    responded = complete.services.ports if complete.services else ()
+    is_only_unanswered = replace(new.services, held=()).is_complete and not new.services.is_complete
+    return is_only_unanswered and set(new.services.unanswered) <= set(responded)
+
+
+def _showing(boot: Timed, earlier: Timed) -> Timed:
+    """Return the boot with the services that an earlier one has shown."""
+    return replace(
+        boot,
+        ended=True,
+        services=earlier.services,
+        services_within=(earlier.services_within or earlier.high) if earlier.services else 0.0,
+        after_failover=boot.after_failover or earlier.after_failover,
+    )
 
 
 def _after_a_loss(lacking: Timed, new: Timed) -> Timed:
@@ -318,6 +355,8 @@ def _with_later_copy(restart: Timed, copy: Timed) -> Timed:
     """
     if restart.unfinished:  # the guest was still booting when we stopped waiting, and a copy can't settle that
         return restart
+    if restart.services_within and copy.shows_services:  # only an earlier boot had shown its services
+        restart = replace(restart, services=None, services_within=0.0)
     if _shows_more(copy, restart):
         return _completed(restart, copy)
     if copy.missing:  # it has timed nothing
@@ -352,6 +391,7 @@ def _range_of(timings: Sequence[Timed]) -> Timed:
         ended=has_ended,
         unfinished=not has_ended and any(timed.unfinished for timed in timings),
         services=_services_of(timings),
+        after_failover=any(timed.after_failover for timed in timings),
     )
 
 
@@ -420,12 +460,12 @@ def _boots(test: TestFacts, guests: Mapping[str, GuestOutlook]) -> Iterator[tupl
         guest = guests.get(sid, GuestOutlook())
         # the outlook records the probes only of HA guests, and a move watches a guest by its probe
         is_serving = guest.ha and guest.serves
-        failover = reassigned(test, sid) if has_effect and guest.late_mounts else None
+        failover = reassigned(test, sid) if has_effect else None
         former_node = None
         for node, stay in stays_of(test, sid):
             if _is_cold_start(test, sid, stay) and (boot := _boot(test, sid, stay, guest.rto, is_serving=is_serving)):
                 if failover and former_node == failover.lost_node:
-                    boot = _without_mounts(boot, guest.late_mounts)
+                    boot = replace(_without_mounts(boot, guest.late_mounts), after_failover=True)
                 yield sid, replace(boot, by=Timed.RESTART, nodes=[node])
             former_node = node
 
@@ -435,6 +475,8 @@ def _without_mounts(boot: Timed, disks: int) -> Timed:
 
     Its process begins before it mounts them.
     """
+    if not disks:
+        return boot
     low = max(0.0, boot.low - mount_wait(disks))
     return replace(boot, low=round(low, 3), high=round(without_mounts(boot.high, disks), 3))
 

@@ -3,11 +3,12 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import field
 from enum import StrEnum
-from typing import Annotated
+from typing import Annotated, Final
 
 from pytest_pveha.judge.stored_tests import CANT_TELL
 from pytest_pveha.logbook.json_models import AnyObject, Omitted, Published, Shape, model
 from pytest_pveha.logbook.kinds import Timed
+from pytest_pveha.terms.come_back import Term
 
 Amount = Annotated[int, Published(type="number")]
 
@@ -18,9 +19,23 @@ class InTime(StrEnum):
     YES = "yes"
     NO = "no"
     MAYBE = "maybe"
-    ONLY_AGENT = "agent"
-    """Its agent or its address would respond in time, and the end of its boot wasn't seen."""
     UNKNOWN = "unknown"
+
+
+_STORED_ANSWERS: Final = [*(answer.value for answer in InTime), "agent"]
+"""Verdicts before version 0.9 have the last for a boot of which only the first response was seen."""
+
+
+@model
+class TimeTerm(Shape):
+    """One part of the time within which a guest is back."""
+
+    name: Annotated[str, Published(enum=[term.value for term in Term])] = ""
+    seconds: float = 0.0
+    measured: bool = False
+    """Whether a run measured it on this site. Otherwise it follows from HA's timers and from the configuration."""
+    guest: Omitted[str] = ""
+    """Whose term it is, if that is another guest for which this one waits."""
 
 
 @model
@@ -31,7 +46,7 @@ class GuestComeBack(Shape):
     name: str = ""
     ha: bool = False
     result: str = CANT_TELL
-    in_time: Annotated[str, Published(enum=[answer.value for answer in InTime])] = InTime.UNKNOWN.value
+    in_time: Annotated[str, Published(enum=_STORED_ANSWERS)] = InTime.UNKNOWN.value
     nodes: Sequence[str] = ()
     """Where HA would start it."""
     why: str = ""
@@ -43,6 +58,8 @@ class GuestComeBack(Shape):
     boot: AnyObject[Timed] | None = None
     expected: Sequence[float] | None = None
     """The least and the most seconds until it would respond; None if it would stay down."""
+    terms: Omitted[Sequence[TimeTerm]] = ()
+    """The parts of those most seconds, in the order of time. They add up to them exactly."""
     rto: float | None = None
     uses: Omitted[Sequence[str]] = ()
     hosts: Omitted[Sequence[str]] = ()
@@ -59,12 +76,14 @@ class GuestComeBack(Shape):
     kept_from: Omitted[Sequence[str]] = ()
     confined_to: Omitted[Sequence[str]] = ()
     outside_needs: Omitted[Sequence[str]] = ()
+    starts_alone: Omitted[bool] = False
+    has_own_node: Omitted[bool] = False
     home: Omitted[str] = ""
     delay: Omitted[float | None] = None
     lowest_id: Omitted[str | None] = None
     rejoins_after: Omitted[float] = 0.0
     fails_back_to: Omitted[str] = ""
-    """These nine are as in ``GuestOutlook``."""
+    """These eleven are as in ``GuestOutlook``."""
 
 
 @model

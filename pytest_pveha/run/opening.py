@@ -145,5 +145,7 @@ def write_outlook(
         forecast = outlook(ClusterState(site, needs=True), rto_of_guest, storage_of_test_guest, history.times)
         if forecast.guest_memory is not None:  # no guest is under HA
             forecast = replace(forecast, shortest_rto=min(inventory.model.objectives.failover_rtos.values()))
-        forecast.write_to(journal.write)
+        alone = {entry.id for entry in inventory.model.guests if entry.starts_alone}
+        guests = {sid: replace(guest, starts_alone=sid in alone) for sid, guest in forecast.guests.items()}
+        replace(forecast, guests=guests).write_to(journal.write)
         observer.recovery_nodes = {sid: guest.nodes for sid, guest in forecast.guests.items()}

@@ -19,6 +19,10 @@ def program_name(name: str) -> str:
     return f"program {name}"
 
 
+def containers_among(names: Collection[str]) -> list[str]:
+    return sorted(name for name in names if container_name("", "") in name)
+
+
 def programs_among(names: Collection[str]) -> list[str]:
     return sorted(name for name in names if name.startswith(program_name("")))
 

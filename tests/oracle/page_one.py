@@ -111,7 +111,7 @@ def _chart(record: _Record) -> Iterator[str]:
     """A chart beside a promised time has a lane for the guest that may take longest."""
     chart = record.top.partition('<svg class="first-failover"')[2].partition("</svg>")[0]
     guests = [guest for guest in record.booted if guest["expected"]]
-    if not chart or not guests or not re.search(" (back|running again) within [^.]*\\. You allow", record.text):
+    if not chart or not guests or not re.search(" back within [^.]*\\. You allow", record.text):
         return
     latest = max(ceil(guest["expected"][1]) for guest in guests)
     slowest = [guest["name"] for guest in guests if ceil(guest["expected"][1]) == latest]

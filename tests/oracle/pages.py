@@ -180,7 +180,7 @@ def _covers_whom_it_says(folder: Path) -> Iterator[Violation]:
     """A promised time holds for each proven guest, and "your guests" leaves none out."""
     answer = _html(folder / "acceptance.html").answer
     record = json.loads(_read(folder / "acceptance.json"))
-    promised = _first(r" (?:back|running again) within (.*?)\. You allow", answer)
+    promised = _first(r" back within (.*?)\. You allow", answer)
     if not promised:
         return
     states = _states(folder / "acceptance.json")

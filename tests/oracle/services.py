@@ -12,7 +12,6 @@ from tests.oracle.violation import Violation
 class Return:
     """What became of a guest when a fork cut its node. The seconds count from the cut, and are infinite for never."""
 
-    booted: float
     serves: float
     """Until its last service worked."""
     has_memory: bool
@@ -20,17 +19,11 @@ class Return:
 
 
 def check(record: Record, returns: Mapping[str, Return]) -> Iterator[Violation]:
-    """Only the signed sentence itself may leave out a guest's services. Its time must still hold for the boot."""
-    answer = record.stored["answer"]
-    if answer["without_services"] and " back within " in answer["lead"]:
-        yield Violation("untrue-answer", f"This doesn't hold for {answer['without_services']}: {answer['lead']}")
     for guest in late(record, returns):
         signed = signed_times(record)[guest]
-        truth = returns[guest]
-        seconds = truth.booted if guest in answer["without_services"] else truth.serves
-        if seconds > signed and (seconds == inf or not record.is_limited(guest)):
-            outcome = "stays away" if seconds == inf else f"needs {seconds:.0f} s"
-            yield Violation("would-not-return", f"{guest} is signed for {signed:.0f} s, and {outcome} in a fork.")
+        seconds = returns[guest].serves
+        outcome = "stays away" if seconds == inf else f"needs {seconds:.0f} s"
+        yield Violation("would-not-return", f"{guest} is signed for {signed:.0f} s, and {outcome} in a fork.")
 
 
 def late(record: Record, returns: Mapping[str, Return]) -> list[str]:

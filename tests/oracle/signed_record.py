@@ -32,8 +32,6 @@ class Trials:
     has_backup_server: bool
     """Whether it responds, and its backups can be restored."""
     migrates: bool = True
-    agents: Mapping[str, float] = field(default_factory=dict)
-    """The same seconds until its agent responded, if it did."""
     services: Mapping[str, float] = field(default_factory=dict)
     """The same seconds until its last service had opened its port; infinite if one never did."""
 
@@ -164,19 +162,6 @@ class Record:
         """Return the other nodes whose loss is said to stand for that of this one."""
         return next((row["software_by"] for row in self.stored["tested_nodes"] if row["node"] == node), [])
 
-    def is_limited(self, guest: str) -> bool:
-        """Return whether the guest's row says that its proof ends with the agent's response."""
-        return any(row["id"] == guest and "agent" in row.get("why", "") for row in self.requirements)
-
-    def claims_all_services(self, guest: str) -> bool:
-        """Return whether the guest's row names its ports, and doesn't say that we saw less."""
-        for row in (self.stored.get("come_back") or {}).get("guests", ()):
-            if row["guest"] == guest and (services := (row["boot"] or {}).get("services")):
-                return services["compared"] and not any(
-                    map(services.get, ("declared", "moved", "held", "newer", "unseen"))
-                )
-        return False
-
     def classic(self, name: str) -> Line:
         return next(row for row in self.stored["classic"] if row["id"] == name)
 
@@ -199,7 +184,7 @@ def _guests(record: Record, reality: Reality) -> Iterator[Violation]:
     excepted = record.ids("guest", "accepted without proof")
     if record.is_complete:
         promised |= reality.listed.keys() - excepted
-    for guest, seconds in _recoveries(record, reality.trials):
+    for guest, seconds in _recoveries(reality.trials):
         if guest in promised and seconds > reality.rto(guest):
             outcome = "stays down" if seconds == inf else f"needs {seconds:.0f} s"
             yield Violation("would-not-return", f"The record promises the RTO of {guest}, which {outcome} in a fork.")
@@ -207,21 +192,17 @@ def _guests(record: Record, reality: Reality) -> Iterator[Violation]:
             yield Violation("failure-accepted", f"{guest} is accepted without proof, and stays down in a fork.")
 
 
-def _recoveries(record: Record, trials: Trials) -> Iterator[tuple[str, float]]:
-    """Yield each guest with its true seconds until the moment that the record speaks of."""
-    for guest, seconds in trials.recoveries.items():
-        if record.is_limited(guest) and seconds < inf:
-            seconds = min(seconds, trials.agents.get(guest, inf))
-        elif record.claims_all_services(guest):
-            seconds = trials.until_last_service(guest)
-        yield guest, seconds
+def _recoveries(trials: Trials) -> Iterator[tuple[str, float]]:
+    """Yield each guest with its true seconds until its last service."""
+    for guest in trials.recoveries:
+        yield guest, trials.until_last_service(guest)
 
 
 def margins(record: Record, trials: Trials) -> dict[str, float]:
     """Return by how many seconds each proven guest was back earlier than the record's longest time for it."""
     expected = {row["guest"]: row["expected"] for row in record.stored["come_back"]["guests"]}
     proven = record.ids("guest")
-    return {guest: expected[guest][1] - seconds for guest, seconds in _recoveries(record, trials) if guest in proven}
+    return {guest: expected[guest][1] - seconds for guest, seconds in _recoveries(trials) if guest in proven}
 
 
 def _nodes(record: Record, reality: Reality) -> Iterator[Violation]:

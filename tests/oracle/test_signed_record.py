@@ -47,38 +47,19 @@ def broken(record, reality):
     return {violation.promise for violation in signed_record.check(record, reality)}
 
 
-@pytest.mark.parametrize(("why", "agent", "is_true"), [("", 290, False), ("agent", 290, True), ("agent", 310, False)])
-def test_a_guest_is_back_at_the_end_of_its_boot_unless_its_row_names_the_agent(past, why, agent, is_true):
-    trials = replace(TRIALS, recoveries={"vm:101": 375, "vm:103": 150}, agents={"vm:101": agent})
-    written = record()
-    next(row for row in written.requirements if row["id"] == "vm:101")["why"] = why
-    assert broken(written, reality(past, trials=trials)) == (set() if is_true else {"would-not-return"})
-
-
-@pytest.mark.parametrize(
-    ("services", "is_true"),
-    [
-        ({"compared": True, "moved": [443]}, True),
-        ({"compared": True}, False),
-        ({"compared": False}, True),
-        ({"compared": True, "declared": True}, True),
-        (None, True),
-    ],
-)
-def test_a_guest_is_back_with_its_last_service_unless_its_row_says_that_we_saw_less(past, services, is_true):
+@pytest.mark.parametrize("services", [{"compared": True}, {"compared": False}, {"declared": True}, None])
+def test_a_guest_is_back_with_its_last_service_whatever_its_row_says(past, services):
     written = record()
     written.stored["come_back"] = {"guests": [{"guest": "vm:101", "boot": {"services": services}}]}
     late = reality(past, trials=replace(TRIALS, services={"vm:101": 375}))
-    assert broken(written, late) == (set() if is_true else {"would-not-return"})
+    assert broken(written, late) == {"would-not-return"}
 
 
-@pytest.mark.parametrize(("why", "margin"), [("", -20), ("agent", 10)])
-def test_only_a_proven_guest_has_a_margin_to_its_longest_time(why, margin):
-    trials = replace(TRIALS, recoveries={"vm:101": 240, "vm:103": inf}, agents={"vm:101": 210})
+def test_only_a_proven_guest_has_a_margin_to_its_longest_time():
+    trials = replace(TRIALS, recoveries={"vm:101": 210, "vm:103": inf}, services={"vm:101": 240})
     written = record({"vm:103": "accepted without proof"})
-    written.stored["come_back"] = {"guests": [{"guest": "vm:101", "expected": [140, 220], "boot": {"services": None}}]}
-    next(row for row in written.requirements if row["id"] == "vm:101")["why"] = why
-    assert signed_record.margins(written, trials) == {"vm:101": margin}
+    written.stored["come_back"] = {"guests": [{"guest": "vm:101", "expected": [140, 220]}]}
+    assert signed_record.margins(written, trials) == {"vm:101": -20}
 
 
 def test_a_true_record_breaks_no_promise(past):

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from math import inf
 
 from pytest_pveha.base.clock import SECOND
-from pytest_pveha.sim.world.guest_services import has_network, serves_all
+from pytest_pveha.sim.world.guest_services import serves_all
 from pytest_pveha.sim.world.world import World
 from tests.support.lasting_site import in_fork, wait
 
@@ -20,8 +20,6 @@ _REJOINS = 8
 class Loss:
     """Seconds since the node's loss, by guest. They are infinite for never."""
 
-    responded: dict[str, float]
-    """Until its agent or its address responded."""
     booted: dict[str, float]
     serves: dict[str, float]
     """Until its last service worked."""
@@ -31,8 +29,7 @@ class Loss:
         def later(own: dict[str, float], others: dict[str, float]) -> dict[str, float]:
             return {sid: max(seconds, others[sid]) for sid, seconds in own.items()}
 
-        responded = later(self.responded, other.responded)
-        return Loss(responded, later(self.booted, other.booted), later(self.serves, other.serves), self.fenced)
+        return Loss(later(self.booted, other.booted), later(self.serves, other.serves), self.fenced)
 
 
 def make_master(world: World, master: str) -> None:
@@ -50,7 +47,7 @@ def lose(world: World, node: str, up_after: float | None = None) -> Loss:
     """Cut the node's power, or reset it so that its system is up after so many seconds. Call it in a fork."""
     guests = [guest for guest in world.guests.values() if node in guest.processes]
     never = dict.fromkeys((guest.sid for guest in guests), inf)
-    loss = Loss(dict(never), dict(never), dict(never))
+    loss = Loss(dict(never), dict(never))
     began = world.timeline.now
 
     def note(kind: str, facts: dict) -> None:
@@ -68,8 +65,6 @@ def lose(world: World, node: str, up_after: float | None = None) -> Loss:
         if not any(guest.sid in world.pmxcfs.store.resources for guest in guests):
             break
         for guest in guests:
-            if guest.processes and (guest.agent_up if guest.spec.agent else has_network(world, guest)):
-                loss.responded[guest.sid] = min(second, loss.responded[guest.sid])
             if not world.guest_answering(guest.vmid):
                 loss.booted[guest.sid] = loss.serves[guest.sid] = inf
                 continue

@@ -15,7 +15,7 @@ from pytest_pveha.terms.autostart import how_to_start_at_boot
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.durations import length, limit
 from pytest_pveha.terms.finding import Finding
-from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.lists import listed, named_ports
 from pytest_pveha.terms.words import as_sentence
 
 
@@ -73,6 +73,7 @@ _FORMATS: Final[Mapping[str, Callable[[Any], str]]] = {
     "and": " and ".join,
     "or": " or ".join,
     "listed": listed,
+    "ports": named_ports,
     "words": " ".join,
     "autostart": lambda names: as_sentence(how_to_start_at_boot(names)).removesuffix("."),
     "length": length,
@@ -221,7 +222,7 @@ NO_RTO: Final = GapCode(
 MISSES_RTO: Final = GapCode("misses-rto", _FAILED, _WOULD_MISS_RTO, _SPEED_UP)
 MISSES_NEW_RTO: Final = GapCode("misses-new-rto", _FAILED, _WOULD_MISS_RTO, _SPEED_UP)
 MAY_MISS_RTO: Final = GapCode(
-    "may-miss-rto", _UNPROVABLE, "Its recovery may take {latest:length}, and its RTO is {rto:limit}.", _SPEED_UP
+    "may-miss-rto", _UNPROVABLE, "Its recovery may take {latest:length}, and its RTO is {rto:limit}."
 )
 TRIAL_FAILED: Final = GapCode(
     "trial-failed", _FAILED, "A trial failed on {nodes:or}, where HA would start it.", "Correct what the trial found."
@@ -245,13 +246,15 @@ COPY_LACKS_SERVICES: Final = GapCode(
     "copy-lacks-services",
     _UNPROVABLE,
     "Its restored copy came up without {missing:listed}. It may need another machine that fails with it.",
-    "Make sure that its services start at boot, and without other machines. Then back it up again.",
+    "If that is newer than its backup, back it up again. Otherwise first make sure that its services start at boot, "
+    "and without other machines.",
 )
 NEEDS_DID_NOT_HELP: Final = GapCode(
     "needs-did-not-help",
     _UNPROVABLE,
     "Its restored copy came up without {missing:listed}, even when it could reach {needs:listed}.",
-    "Check whether these guests wait for each other. Let one start by itself, and back it up again.",
+    "If that is newer than its backup, back it up again. Otherwise first make sure that it starts at boot, and that "
+    "these guests don't wait for each other.",
 )
 SMALL_COPY_LACKS_SERVICES: Final = GapCode(
     "small-copy-lacks-services",
@@ -268,21 +271,55 @@ NOT_ENABLED: Final = GapCode(
 LACKS_MEMORY: Final = GapCode("lacks-memory", _UNPROVABLE)
 CLUSTER_UNREADY: Final = GapCode("cluster-unready", _MISSING, "Its proof counts again once the cluster is ready.")
 
+# --- of a guest: its boot hasn't shown all that it offers
+
+ADD_PROBE: Final = "Give it a `tcp` probe of each port that its users need, under `guests` in the inventory."
+OR_PROBE: Final = "Or give it a `tcp` probe of each port that its users need, under `guests` in the inventory."
+ADD_AGENT: Final = "Install the guest agent, run `qm set {vmid} --agent 1`, restart the VM, and back it up."
+ALLOW_PROGRAMS: Final = "Let its guest agent run programs, and back it up again."
+
+SERVICES_UNSEEN: Final = GapCode(
+    "services-unseen", _UNPROVABLE, "We see neither its services nor a port of it, so we can't tell when it is back."
+)
+BACKUP_LACKS_SERVICES: Final = GapCode(
+    "backup-lacks-services", _UNPROVABLE, "Its backup is older than {missing:listed}.", "Back it up again."
+)
+BACKUP_LACKS_DATA: Final = GapCode(
+    "backup-lacks-data",
+    _UNPROVABLE,
+    "Its copy booted without the data of {disks:listed}, and that may take less time.",
+    "Include {disks:listed} in its backups, and back it up again.",
+)
+APPLICATION_UNASKED: Final = GapCode(
+    "application-unasked",
+    _UNPROVABLE,
+    "Docker or systemd holds {ports:ports}, and no probe asked the application behind that after its restart.",
+    "Give it a probe of {ports:ports} under `guests` in the inventory. If systemd holds a port, that must be `http`.",
+)
+APPLICATION_SILENT: Final = GapCode(
+    "application-silent",
+    _UNPROVABLE,
+    "Docker or systemd holds {ports:ports}, and the application behind that didn't respond in its copy.",
+    "Make sure that it starts at boot, and that the guest's own firewall lets any client reach it. Then back it up "
+    "again.",
+)
+MAY_LACK_SERVICES: Final = GapCode(
+    "may-lack-services",
+    _UNPROVABLE,
+    "It came up without {missing:listed}, and we can't tell whether its users need that.",
+    "Give it `tcp` probes of just the ports that they need, at its own address, under `guests` in the inventory.",
+)
+
 # --- of a guest: it needs another machine
 
+ONLY_RESTARTED: Final = GapCode(
+    "only-restarted", _UNPROVABLE, "We saw it boot only while the other guests of its node ran, and it may need one."
+)
 NEEDS_GUEST_WITHOUT_HA: Final = GapCode(
     "needs-guest-without-ha",
     _UNPROVABLE,
     "It needs {needs:listed}, which HA doesn't restart.",
     "Make sure that {needs:listed} can run on another node, and run {details}.",
-)
-MAY_NEED_GUEST_WITHOUT_HA: Final = GapCode(
-    "may-need-guest-without-ha",
-    _UNPROVABLE,
-    "Its copy asked for {needs:listed}, which HA doesn't restart. Without a guest agent, we can't tell whether one of "
-    "its services needs that.",
-    "Make sure that {needs:listed} can run on another node, and run {details}. Or install the guest agent, and back it "
-    "up again.",
 )
 NEED_DID_NOT_JOIN: Final = GapCode(
     "need-did-not-join",
@@ -314,14 +351,14 @@ GIVES_UP: Final = GapCode(
 MAY_GIVE_UP: Final = GapCode(
     "may-give-up",
     _UNPROVABLE,
-    "It also needs {needs:listed}. Its copy never worked, so we can't tell whether it waits for that.",
-    "Make it start without the machines outside the cluster, and back it up again.",
+    "It also asks for {needs:listed}. Its copy never worked, so we can't tell whether it waits for that.",
+    "{details}. Otherwise make it start without the machines outside the cluster, and back it up again.",
 )
 MAY_WAIT_LONGER: Final = GapCode(
     "may-wait-longer",
     _UNPROVABLE,
     "We saw it wait {seconds:length} for {needs:listed}, which may take longer.",
-    "Shorten the boot of {needs:listed}.",
+    "Raise `backup.restore.boot_within`, or shorten the boot of {needs:listed}.",
 )
 NO_ROOM_TOGETHER: Final = GapCode(
     "no-room-together",
@@ -332,9 +369,12 @@ NO_ROOM_TOGETHER: Final = GapCode(
     "`objectives.tiers`.",
 )
 NEED_UNPROVEN: Final = GapCode(
-    "need-unproven", _UNPROVABLE, "It needs {needs:listed}, whose return isn't proven.", "Prove {needs:listed} first."
+    "need-unproven",
+    _UNPROVABLE,
+    "It depends on {needs:listed}, whose return isn't proven.",
+    "Prove {needs:listed} first.",
 )
-NEED_OPEN: Final = GapCode("need-open", _MISSING, "It needs {needs:listed}, whose return isn't proven yet.")
+NEED_OPEN: Final = GapCode("need-open", _MISSING, "It depends on {needs:listed}, whose return isn't proven yet.")
 
 # --- of a guest: a part of its proof is missing
 
@@ -358,6 +398,7 @@ LONGER_WAIT: Final = _lacking(
     "Start tasks, its own or those before it, take longer than the last run knew, so it may miss its RTO.",
 )
 BOOT_UNTIMED: Final = _lacking(Lack.BOOT, "boot-untimed", "Its boot was never timed.")
+SERVICES_UNTIMED: Final = _lacking(Lack.BOOT, "services-untimed", "Its boot wasn't timed until its services were back.")
 BOOT_CHANGED: Final = _lacking(
     Lack.BOOT, "boot-changed", "Its boot was timed before a change of its {settings:listed}."
 )
@@ -375,10 +416,13 @@ MORE_GUESTS: Final = _lacking(
 COPY_EXPIRED: Final = _lacking(
     Lack.COPY, "copy-expired", "What its restored copy has shown no longer counts. {details}"
 )
+COPY_UNTRIED: Final = _lacking(Lack.COPY, "copy-untried", "{details} A restored copy can show that.")
 NEED_CHANGED: Final = _lacking(
     Lack.COPY, "need-changed", "It needs {needs:listed}, which has changed since its copy ran."
 )
-WAIT_UNTRIED: Final = _lacking(Lack.COPY, "wait-untried", "Its copy waited for other guests only within a shorter RTO.")
+WAIT_UNTRIED: Final = _lacking(
+    Lack.COPY, "wait-untried", "It may have to wait longer for other guests than its copy did."
+)
 SETBACK_SINCE_BOOT: Final = _lacking(
     Lack.BOOT, "setback-since-boot", "{details} Read its start tasks, and remove the cause before you test it again."
 )
@@ -404,7 +448,7 @@ NO_AGENT: Final = GapCode(
     "no-agent",
     _UNPROVABLE,
     "It runs no QEMU guest agent, and {details}.",
-    "Install the agent, run `qm set {vmid} --agent 1`, restart the VM, and back it up.",
+    ADD_AGENT,
 )
 RESTORE_NOT_ALLOWED: Final = GapCode(
     "restore-not-allowed", _UNPROVABLE, "The inventory allows no restore.", "Add the block `backup.restore`."

@@ -1,16 +1,18 @@
 """The gaps of a guest that needs another machine. ``judge/guest_dependencies.py`` has what its copy has shown."""
 
 from collections.abc import Iterator, Sequence
-from math import ceil
+from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.acceptance.known_boots import lacked_alone
 from pytest_pveha.acceptance.model import Requirement
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import ProofGap
+from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.logbook.kinds import Timed
+from pytest_pveha.terms.come_back import how_to_vouch
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.versions import version_numbers
@@ -21,7 +23,6 @@ SEEN_IN_A_COPY: Final = (
     gaps.NEEDS_DID_NOT_HELP,
     gaps.NOT_ENABLED,
     gaps.NEEDS_GUEST_WITHOUT_HA,
-    gaps.MAY_NEED_GUEST_WITHOUT_HA,
     gaps.NEED_DID_NOT_JOIN,
     gaps.NEEDS_MACHINE,
     gaps.GIVES_UP,
@@ -40,6 +41,8 @@ def lacks_something(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
         return gaps.SERVICES_LOST(missing=boot.missing)
     if boot.not_enabled:
         return gaps.NOT_ENABLED(missing=list(boot.not_enabled))
+    if not (guest.lacked or boot.missing or boot.can_prove):  # we can't tell which of its requests matter
+        return None
     if gap := _lacks_a_guest(site, guest):
         return gap
     missing = guest.lacked or boot.missing
@@ -67,8 +70,9 @@ def _lacks_a_guest(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
     copied_in = site.copied_in(guest.sid)
     if without_ha := [sid for sid in (*needs.guests, *needs.absent_guests) if not site.is_under_ha(sid)]:
         commands = " and ".join(f"`ha-manager add {sid}`" for sid in without_ha)
-        is_sure = guest.lacked or not set(without_ha).isdisjoint(needs.guests)
-        return (gaps.NEEDS_GUEST_WITHOUT_HA if is_sure else gaps.MAY_NEED_GUEST_WITHOUT_HA)(commands, needs=without_ha)
+        if needs.is_declared:  # nobody has seen whether it needs them
+            return gaps.MAY_GIVE_UP(how_to_vouch(guest.sid), needs=without_ha)
+        return gaps.NEEDS_GUEST_WITHOUT_HA(commands, needs=without_ha)
     if copied_in and (changed := site.new_needs_since(guest.sid, copied_in)):
         return gaps.NEED_CHANGED(needs=changed)
     if needs.absent_guests and not needs.machines:  # otherwise no copy of them would suffice
@@ -99,7 +103,7 @@ def crowded(site: Evidence, guest: GuestRecovery, rto: float) -> ProofGap:
     copied_in = site.copied_in(guest.sid)
     then = copied_in.forecasts.get(guest.sid) if copied_in else None
     if then and then.outlook.delay is not None and then.latest > rto:
-        return gaps.NO_ROOM_TOGETHER(latest=ceil(guest.latest), rto=rto)
+        return gaps.NO_ROOM_TOGETHER(latest=guest.latest, rto=rto)
     return gaps.MORE_GUESTS()
 
 
@@ -107,18 +111,28 @@ def starts_too_early(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
     """Return why the guest may not outlast the wait for the guests that it needs."""
     others = guest.not_kept_apart
     if guest.may_give_up:
-        code = gaps.MAY_GIVE_UP if guest.needs.is_declared else gaps.GIVES_UP
+        gap = gaps.GIVES_UP(needs=others)
+        if guest.needs.is_declared:
+            gap = gaps.MAY_GIVE_UP(how_to_vouch(guest.sid), needs=others)
         if not _can_be_kept_apart(site, [guest.sid, *others]):
-            return code(needs=others)
+            return gap
         rules = " and ".join(_rule(guest.sid, other) for other in others)
-        return code(remedy=f"{code.remedy} Or keep them apart with {rules}.", needs=others)
+        return replace(gap, remedy=f"{gap.remedy} Or keep them apart with {rules}.")
     if not guest.may_wait_longer:
         return None
     copied_in = site.copied_in(guest.sid)
-    then = copied_in.forecasts.get(guest.sid) if copied_in else None
-    if then and site.rtos.get(guest.sid, 0) > (then.outlook.rto or 0):  # a copy waits for about its RTO
+    if not _knew_the_wait(site, guest, copied_in):
         return gaps.WAIT_UNTRIED()
     return gaps.MAY_WAIT_LONGER(seconds=guest.needs.waited, needs=others)
+
+
+def _knew_the_wait(site: Evidence, guest: GuestRecovery, copied_in: SourceRun | None) -> bool:
+    """Return whether the run of its copy knew that the wait is so long. Another one would hold it no longer."""
+    earlier = [run for run in site.runs if copied_in and run.folder < copied_in.folder and guest.sid in run.forecasts]
+    if copied_in is None or not earlier:
+        return False
+    has_same_rto = site.rtos.get(guest.sid, 0) <= (copied_in.forecasts.get(guest.sid, guest).outlook.rto or 0)
+    return has_same_rto and earlier[-1].forecasts[guest.sid].longest_wait >= guest.longest_wait
 
 
 def _can_be_kept_apart(site: Evidence, sids: Sequence[str]) -> bool:
@@ -149,13 +163,18 @@ def _rule(sid: str, other: str) -> str:
     return f"`ha-manager rules add resource-affinity {name} --affinity negative --resources {sid},{other}`"
 
 
+def _awaited(site: Evidence, guest: GuestRecovery) -> list[str]:
+    """Return the guests that it needs, and those that it asks for and that are still under HA."""
+    return [*guest.needed, *filter(site.is_under_ha, guest.asked)]
+
+
 def with_proven_needs(site: Evidence, requirements: Sequence[Requirement]) -> Iterator[Requirement]:
-    """Yield the requirements. A guest stays proven only if each guest that it needs is."""
+    """Yield the requirements. A guest stays proven only if each guest that it awaits is."""
     states = {guest.id: guest.state for guest in requirements if guest.kind is Kind.GUEST}
     for requirement in requirements:
         is_proven_guest = requirement.kind is Kind.GUEST and requirement.state is State.PROVEN
-        needed = site.answers[requirement.id].forecast.needed if is_proven_guest else {}
-        unproven = [sid for sid in needed if states.get(sid) is not State.PROVEN]
+        awaited = _awaited(site, site.answers[requirement.id].forecast) if is_proven_guest else []
+        unproven = [sid for sid in awaited if states.get(sid) is not State.PROVEN]
         if not unproven:
             yield requirement
         elif all(states.get(sid) is State.MISSING for sid in unproven):

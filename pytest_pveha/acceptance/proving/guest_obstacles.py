@@ -14,10 +14,12 @@ from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving.gaps import Lack, ProofGap
 from pytest_pveha.acceptance.proving.guests import Guest
 from pytest_pveha.acceptance.proving.nodes import Nodes
+from pytest_pveha.acceptance.proving.unseen_services import NOT_SHOWN_BY_A_BOOT, has_seen_all_it_could
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.inventory import grants
 from pytest_pveha.terms import words
 from pytest_pveha.terms.boot_settings import BOOT_STORAGE, DISK_STORAGES
+from pytest_pveha.terms.come_back import how_to_vouch
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import GUEST_TRIALS, NETWORK_TRIALS, never_crashes
@@ -27,6 +29,7 @@ _BACK_UP: Final = "Only a backup with its present hardware can time its boot. Ap
 _BACK_UP_SERVICES: Final = "Only a backup with its present services can time its boot. Back it up first."
 _OFFERED_RESTART: Final = "the restart that `pveha plan --preset acceptance --consent` offers if it is safe"
 _OR_RESTART: Final = f"Or allow {_OFFERED_RESTART}."
+_OR_COPY: Final = "Otherwise only a restored copy can show what it needs."
 _TRIALS: Final = {"network": NETWORK_TRIALS, "hardware": GUEST_TRIALS}
 """What a guest needs on another node → the consent's word for the trial that shows it."""
 
@@ -47,6 +50,10 @@ def with_obstacle(requirement: Requirement, guest: Guest, nodes: Nodes) -> Requi
         gap = replace(gap, lacks=Lack.BOOT)  # its copy tries what has changed, and no node goes down
     elif gap.code is gaps.NEEDS_UNSEEN and "hardware" in gap.fields["needs"] and timing.needs_copy_after_update:
         gap = replace(gap, lacks=Lack.BOOT)  # no trial covers its hardware, so its copy has shown that before
+    elif gap.code in NOT_SHOWN_BY_A_BOOT and timing.awaits_its_copy:
+        gap = gaps.COPY_UNTRIED(gap.why)
+    elif gap.code is gaps.ONLY_RESTARTED:
+        gap = _without_a_copy(guest, gap)
     elif gap.lacks is Lack.COPY or (gap.code is gaps.MORE_GUESTS and timing.is_by_group):
         gap = _of_a_copy(guest, gap)
     elif gap.lacks is Lack.BOOT or (gap.lacks is Lack.FORECAST and not timing.has_boot_time):
@@ -63,6 +70,15 @@ def _of_a_copy(guest: Guest, gap: ProofGap) -> ProofGap:
     if obstacle := guest.obstacle_of_restore:
         return replace(obstacle, why=words.joined(gap.why, obstacle.why))
     return replace(gap, lacks=Lack.COPY)
+
+
+def _without_a_copy(guest: Guest, gap: ProofGap) -> ProofGap:
+    """Return the gap of a guest that only restarted, with the remedy that its site allows."""
+    obstacle = guest.obstacle_of_restore
+    if obstacle is not None and obstacle.code is gaps.NO_BACKUP:
+        return _of_a_copy(guest, gap)
+    reasons = (obstacle.why, obstacle.remedy) if obstacle else ()
+    return replace(gap, remedy=words.joined(words.sentence(how_to_vouch(guest.sid)), _OR_COPY, *reasons))
 
 
 def _trials_left_out(guest: Guest, gap: ProofGap) -> list[str]:
@@ -116,6 +132,16 @@ class BootTiming:
     def can_try_a_copy(self) -> bool:
         """Whether we may restore the guest to time its boot, and haven't done so yet."""
         return self._obstacle_of_restore is None and not self._was_restored
+
+    @property
+    def awaits_its_copy(self) -> bool:
+        """Whether the acceptance restores the guest, and no copy that still counts has shown all that one can."""
+        site = self.guest.site
+        if self._obstacle_of_restore is not None or self._may_restart:
+            return False
+        if copied_in := site.copied_in(self.guest.sid):
+            return bool(site.why_old(copied_in)) or not has_seen_all_it_could(copied_in)
+        return not self._was_restored
 
     @property
     def needs_copy_after_update(self) -> bool:

@@ -8,7 +8,6 @@ whether any run can close that gap.
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from functools import cached_property
-from math import ceil
 
 from pytest_pveha.acceptance.counting.expiry import OF_A_FORECAST
 from pytest_pveha.acceptance.counting.forecasts import GuestAnswer
@@ -20,6 +19,7 @@ from pytest_pveha.acceptance.proving.gaps import Lack, ProofGap
 from pytest_pveha.acceptance.proving.guest_needs import crowded, lacks_something, starts_too_early
 from pytest_pveha.acceptance.proving.restores import why_not_restored
 from pytest_pveha.acceptance.proving.shared_software import shared_software
+from pytest_pveha.acceptance.proving.unseen_services import has_seen_all_it_could, unseen_services
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.stored_ids_and_settings import Setting
 from pytest_pveha.acceptance.what_counts import Evidence
@@ -30,7 +30,7 @@ from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.terms.boot_settings import BOOT_STORAGE, boot_storage
-from pytest_pveha.terms.come_back import ONLY_AGENT, WOULD_MISS_RTO
+from pytest_pveha.terms.come_back import WOULD_MISS_RTO
 from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.fault_kinds import OF_A_FAILOVER
 from pytest_pveha.terms.found_guests import WITHOUT_HA
@@ -71,7 +71,7 @@ class Guest:
             *(f"its {name}" for name in forecast.outlook.settings or ()),
         )
         guest = replace(guest, proofs=tuple(Proof(run, settings=settings) for run in runs))
-        return guest.proven(*runs, limits=ONLY_AGENT if forecast.in_time is InTime.ONLY_AGENT else "")
+        return guest.proven(*runs)
 
     def gap(self) -> ProofGap | None:
         """Return the first condition that the guest doesn't meet; None if it is proven."""
@@ -89,6 +89,7 @@ class Guest:
             or self._does_not_work_elsewhere(answer)
             or self._would_lose_a_service(answer.forecast)
             or self._start_was_never_seen(answer.forecast)
+            or (gaps.ONLY_RESTARTED() if answer.forecast.may_need_neighbours else None)
         )
 
     # --- 1. HA would restart it, it has an RTO, and it wasn't late in a test
@@ -178,7 +179,7 @@ class Guest:
             return self._stays_down(forecast.outlook.why, is_certain=not forecast.outlook.restarts)
         if forecast.boot is not None and forecast.boot.unfinished:
             return gaps.BOOT_UNFINISHED(seconds=forecast.boot.high)
-        if gap := lacks_something(self.site, forecast):
+        if gap := lacks_something(self.site, forecast) or self._was_seen_in_part(answer):
             return gap
         rto = self.site.rtos.get(self.sid, forecast.outlook.rto)
         misses_new_rto = rto is not None and rto != forecast.outlook.rto and forecast.latest_as_timed > rto
@@ -186,13 +187,20 @@ class Guest:
         if rto is not None and (forecast.in_time is InTime.MAYBE or (misses_new_rto and not self.is_boot_outdated)):
             if self._is_surely_later_than(rto, answer):
                 return self._at_level_of_site(gaps.MISSES_NEW_RTO(rto=rto))
-            remedy = forecast.remedy(rto)
-            return gaps.MAY_MISS_RTO(remedy=remedy and as_sentence(remedy), latest=ceil(forecast.latest), rto=rto)
+            return gaps.MAY_MISS_RTO(remedy=as_sentence(forecast.remedy(rto)), latest=forecast.latest, rto=rto)
         if forecast.outlook.rto is None:
             return gaps.RTO_ADDED()
         if rto is not None and forecast.latest_as_timed <= rto < forecast.latest:
             return crowded(self.site, forecast, rto)
         return starts_too_early(self.site, forecast)
+
+    def _was_seen_in_part(self, answer: GuestAnswer) -> ProofGap | None:
+        """Return the gap of a boot that hasn't shown all its services. An outdated one is timed again anyway."""
+        boot = answer.forecast.boot
+        if boot is None or boot.can_prove or self.is_boot_outdated:
+            return None
+        saw_all = has_seen_all_it_could(self.boot_timed_in or answer.run)
+        return unseen_services(self.sid, boot, has_agent=self.present.has_agent, saw_all_it_could=saw_all)
 
     def _is_surely_later_than(self, rto: float, answer: GuestAnswer) -> bool:
         """Return whether even the measured lower bounds exceed that RTO, as a run would judge."""

@@ -51,7 +51,7 @@ def run(options: argparse.Namespace) -> int:
     stall = stalls.in_short([stall for run in status.evidence.fresh_runs for stall in run.verdict.stalls])
     signed = Signed({}, "", stall)
     if answer and answer.within:
-        signed = Signed(signed_times(status), answer.limits, stall, answer.without_services)
+        signed = Signed(signed_times(status), answer.limits, stall)
     with visited(inventory, probes=False) as site:
         content = draft(inventory, site, past, signed)
     _refuse_taken(path)  # somebody may have saved it meanwhile

@@ -3,7 +3,7 @@
 import hashlib
 import math
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -47,8 +47,6 @@ class Signed:
     limits: str
     stall: str
     """The longest stall of writes in the tests, as a clause."""
-    without_services: Collection[str] = ()
-    """The guests of which the record promises only that they run."""
 
 
 def draft(inventory: InventoryFile, site: Site, past: History, signed: Signed) -> bytes:

@@ -1,10 +1,14 @@
 """Lines about a guest's boot, and about the services that it offers before and after it."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Final
 
 from pytest_pveha.logbook.json_models import Omitted, Shape, model
 from pytest_pveha.logbook.kinds.base import MOST, LineData
+from pytest_pveha.terms.autostart import containers_among, port_name, programs_among
+
+DATA_OF: Final = "the data of "
+"""In ``Services.unseen``, this precedes the key of a disk that the backup lacks."""
 
 
 @model
@@ -59,10 +63,37 @@ class Services(Shape):
         return [*ports, *self.failed_units, *self.stopped]
 
     @property
+    def unanswered(self) -> list[int]:
+        """The ports that the network reaches, and behind which no application has responded."""
+        return [port for port in self.held if port not in self.local]
+
+    @property
+    def not_in_backup(self) -> list[str]:
+        """The units and containers that a copy lacks, and that a newer backup should have."""
+        return [*self.newer, *(() if self.moved else containers_among(self.unseen))]
+
+    @property
+    def empty_disks(self) -> list[str]:
+        """The disks whose data a copy lacks."""
+        return [name.removeprefix(DATA_OF) for name in self.unseen if name.startswith(DATA_OF)]
+
+    @property
+    def doubtful(self) -> list[str]:
+        """What it lacks and may not need, unless its probes say which ports its users need.
+
+        Units that start on demand, and the programs of logins, are nothing that a boot must bring back.
+        """
+        others = {*self.not_awaited, *self.not_in_backup, *programs_among(self.unseen)}
+        names = [name for name in self.unseen if name not in others and not name.startswith(DATA_OF)]
+        names += [port_name("tcp", port) for port in self.moved]
+        probed = {port_name("tcp", port) for port in self.probed}
+        return [name for name in names if name in probed or not probed]
+
+    @property
     def is_complete(self) -> bool:
         """Whether the guest was seen to offer all that it had offered before."""
-        saw_less = self.declared or self.moved or self.held or self.newer or self.unseen or self.lost_settings
-        return self.compared and not (self.missing or saw_less)
+        is_in_doubt = self.unanswered or self.not_in_backup or self.empty_disks or self.doubtful
+        return self.compared and not (self.missing or self.lost_settings or is_in_doubt)
 
 
 @model
@@ -86,7 +117,7 @@ class GroupBoot(Shape):
     gives_up: Omitted[bool] = False
     """Whether its services came back only after a restart, when its ``needs`` were up."""
     waited: Omitted[float] = 0.0
-    """The seconds for which we kept its ``needs`` from it."""
+    """The fewest seconds for which we kept one of its ``needs`` from it."""
     resumes: Omitted[float] = 0.0
     """The most seconds from the moment that its ``needs`` are back until its own services are."""
     also_asked: Omitted[Sequence[str]] = ()
@@ -191,7 +222,7 @@ class Timed(Shape):
     services: Omitted[Services | None] = None
     """What it offered by ``high``; None if we saw none of its ports and units."""
     services_within: Omitted[float] = 0.0
-    """The upper bound of the boot that showed ``services``, if ``high`` is that of a slower one that didn't."""
+    """The upper bound of the boot that showed ``services``, if ``high`` may be that of another one that didn't."""
     afterwards: Omitted[Services | None] = None
     """What it offered at the end of the test that restarted it, which says nothing about the time."""
     lacked_alone: Omitted[Sequence[str] | None] = None
@@ -205,6 +236,8 @@ class Timed(Shape):
     """Its boot in a group of several copies. ``high`` is never below that."""
     starts_together: Omitted[int] = 0
     """That figure of its outlook when it was timed; 0 before version 0.8."""
+    after_failover: Omitted[bool] = False
+    """Whether it booted after the loss of its node, so that the other guests of that node were down too."""
 
     @property
     def missing(self) -> list[str]:
@@ -222,14 +255,14 @@ class Timed(Shape):
         return self.ended and self.services is not None and self.services.is_complete
 
     @property
-    def also_asked(self) -> Sequence[str]:
-        """The guests that its copy asked for while its services ran. We can't see whether those work without them."""
-        return self.group.also_asked if self.group else ()
+    def is_by_probes(self) -> bool:
+        """Whether its own boot was timed until its probes of ports or pages responded, and we can see no more of it."""
+        return self.ended and self.by == self.RESTART and self.services is None and self.afterwards is None
 
     @property
-    def leaves_no_doubt(self) -> bool:
-        """Whether all its services came up, and we know which guests they need."""
-        return self.shows_services and not (self.had_its_neighbours or self.also_asked)
+    def can_prove(self) -> bool:
+        """Whether we saw the guest offer again all that we know it to offer."""
+        return self.shows_services or self.is_by_probes
 
     @property
     def shows_system(self) -> bool:

@@ -99,6 +99,10 @@ class GuestOutlook(Shape):
     """The only nodes that a strict rule or a restricted group allows it; empty without one."""
     outside_needs: Omitted[Sequence[str]] = ()
     """The addresses of its `needs` in the inventory."""
+    starts_alone: Omitted[bool] = False
+    """Whether the inventory says that its services start without other guests."""
+    has_own_node: Omitted[bool] = False
+    """Whether no other guest runs on its node."""
     home: Omitted[str] = ""
     """The node that it runs on."""
     delay: Omitted[float | None] = None

@@ -1,7 +1,6 @@
 """The table "Would it come back?" in words, for the report and the record."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from math import ceil
 from typing import Any, Final, NamedTuple
 
 from pytest_pveha.judge.recovery import GuestRecovery
@@ -11,7 +10,7 @@ from pytest_pveha.logbook.kinds import RecoveryTimes, Services, Timed
 from pytest_pveha.results.report import result_texts
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.terms import words
-from pytest_pveha.terms.come_back import ONLY_AGENT, may_lack_memory
+from pytest_pveha.terms.come_back import may_lack_memory
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 from pytest_pveha.terms.crashed_disks import mount_wait
 from pytest_pveha.terms.durations import length, limit, span
@@ -38,15 +37,19 @@ _RESULTS: Final = (
     result_texts.NO_RESULT,
     result_texts.PROVEN,
 )
+_MOST_PORTS: Final = 12
 _LATE: Final = {InTime.NO: "Its RTO would be missed.", InTime.MAYBE: "Its RTO may be missed."}
 _BOOTS: Final = {
     Timed.RESTART: "It booted in {time} (run {run}).",
-    Timed.COPY: "Its restored copy's agent responded within {high} (run {run}).",
-    Timed.LIVE_COPY: "Its copy's agent responded within {high} during a live restore (run {run}).",
+    Timed.COPY: "Its restored copy booted within {high} (run {run}).",
+}
+_FIRST_RESPONSES: Final = {
+    Timed.RESTART: "It first responded after {time} (run {run}).",
+    Timed.COPY: "Its restored copy first responded within {high} (run {run}).",
+    Timed.LIVE_COPY: "Its copy first responded within {high} during a live restore (run {run}).",
 }
 _UNFINISHED: Final = "Its boot hadn't ended after {high} (run {run})."
 _INCOMPLETE: Final = "Not all its services started (run {run})."
-_BOOTED_COPY: Final = "Its restored copy booted within {high} (run {run})."
 _FAILOVERS: Final = {
     RecoveryTimes.OTHER: "A failover took {time} (run {run}).",
     RecoveryTimes.MASTER: "A failover of the CRM master took {time} (run {run}).",
@@ -115,9 +118,7 @@ def section(run: StoredRun, known: Mapping[str, str], needs: Iterable[Acceptance
 
 
 def word(guest: GuestRecovery) -> str:
-    """Return the guest's result. One that was timed only up to its agent is proven, and its row names that limit."""
-    only_agent = guest.outcome is Outcome.IN_PART and UNSEEN not in guest.shown.values()
-    return result_texts.PROVEN if only_agent and not guest.missing_memory else result_texts.word(guest.outcome)
+    return result_texts.word(guest.outcome)
 
 
 def _row(guest: GuestRecovery, result_word: str) -> ComeBackRow:
@@ -131,7 +132,7 @@ def _row(guest: GuestRecovery, result_word: str) -> ComeBackRow:
     nodes = " or ".join(guest.outlook.nodes) or "none"
     if not guest.outlook.restarts:
         return ComeBackRow(guest.sid, result, expected="stays down", nodes=nodes)
-    times = span(guest.earliest, ceil(guest.latest))
+    times = span(guest.earliest, guest.latest)
     expected = times if guest.boot else f"{times}, plus its boot"
     seen = "\n".join([*_shown(guest), *_boot(guest.boot), *_with_others(guest)])
     if guest.outlook.late_mounts:
@@ -146,7 +147,7 @@ def _row(guest: GuestRecovery, result_word: str) -> ComeBackRow:
 
 
 def _reasons(guest: GuestRecovery) -> Iterator[str]:
-    """Yield the sentences that explain why the guest isn't proven, or what limits its proof."""
+    """Yield the sentences that explain why the guest isn't proven."""
     if not guest.outlook.restarts:
         yield f"It would stay down: {guest.outlook.why}."
         return
@@ -161,8 +162,6 @@ def _reasons(guest: GuestRecovery) -> Iterator[str]:
         yield _missing(guest, guest.boot)
     elif guest.in_time in _LATE:
         yield _LATE[guest.in_time]
-    elif guest.in_time is InTime.ONLY_AGENT:
-        yield ONLY_AGENT
     elif guest.doubt:
         yield f"A test failed: {guest.doubt}."
     elif guest.stale is not None:
@@ -178,7 +177,11 @@ def _reasons(guest: GuestRecovery) -> Iterator[str]:
 
 
 def _why_unknown(guest: GuestRecovery) -> str:
-    """Return why a guest isn't proven, although its own boot is timed and complete."""
+    """Return why a guest isn't proven, although its boot is timed and lacked no service."""
+    if guest.boot and not guest.boot.can_prove:
+        return "We didn't see all that it offers come back."
+    if guest.may_need_neighbours:
+        return "We saw it boot only while the other guests of its node ran, and it may need one."
     if absent := guest.needs.absent_guests:
         return f"It needs {listed(absent)}, whose return isn't proven."
     if guest.may_give_up:
@@ -188,7 +191,7 @@ def _why_unknown(guest: GuestRecovery) -> str:
     if not guest.failovers:
         return "No failover was measured."
     if unproven := guest.unproven_needs:
-        return f"It needs {listed(unproven)}, whose return isn't proven."
+        return f"It depends on {listed(unproven)}, whose return isn't proven."
     return "HA may start other guests with it than when it was timed, so it may miss its RTO."
 
 
@@ -217,12 +220,14 @@ def _with_others(guest: GuestRecovery) -> Iterator[str]:
         yield f"It needs {listed(needs.guests)}. Its time holds only while HA's rules keep them apart."
     elif needs.guests:
         yield f"It needs {listed(needs.guests)}, and may give up if it starts first."
-    elif (
-        boot.group and boot.lacked_alone is not None and not (boot.lacked_alone or boot.group.unmet or boot.also_asked)
-    ):
+    elif boot.group and boot.lacked_alone is not None and not (boot.lacked_alone or boot.group.unmet or needs.asked):
         yield "It needs no other machine."
-    if boot.also_asked:
-        yield f"Its services started without {listed(boot.also_asked)}, but they ask for that, and may need it."
+    if awaited := [sid for sid in needs.asked if sid in guest.awaited]:
+        yield f"It asks for {listed(awaited)}, so it counts as back no sooner."
+    if others := [sid for sid in needs.asked if sid not in guest.awaited]:
+        yield f"It asks for {listed(others)}, but its services run without that."
+    if guest.rests_on_inventory:
+        yield "Its time holds only if it needs no other guest, as the inventory says."
     if outside := guest.outlook.outside_needs:
         yield f"Its time holds only while it can reach {listed(outside)}, as the inventory says."
 
@@ -250,38 +255,39 @@ def _boot(boot: Timed | None) -> Iterator[str]:
         yield _filled(_UNFINISHED, boot)
     elif boot and boot.missing:
         yield _filled(_INCOMPLETE, boot)
-    elif boot and boot.ended and boot.by == Timed.COPY:
-        yield _filled(_BOOTED_COPY, boot)
-    elif boot:
+    elif boot and boot.ended:
         yield _filled(_BOOTS.get(boot.by, ""), boot)
-    if boot and boot.ended and not boot.missing:
-        yield _ports(boot.services or Services(), boot)
-        yield from _seen_less(boot.services or Services())
+        yield _offered(boot)
+        yield from _unseen(boot.services or Services())
+    elif boot:
+        yield _filled(_FIRST_RESPONSES.get(boot.by, ""), boot)
 
 
-def _ports(services: Services, boot: Timed) -> str:
-    """Return the sentences about the ports with which a boot ended, and whether the guest may have more."""
-    if not services.ports and not services.moved:
-        return f"Its services ran after {length(boot.high)}." if services.running else "We didn't compare its ports."
-    accepted = ""
-    if ports := set(services.ports).difference(services.held):
-        accepted = f"{words.capital(named_ports(ports))} accepted after {length(boot.high)}."
-    if services.moved:
-        moved = words.capital(named_ports(services.moved))
-        return words.joined(accepted, f"{moved} stayed closed, and may have moved with a floating address.")
-    if not services.compared:
-        return f"{accepted} We couldn't compare that with the original."
-    return f"{accepted} We know only the ports of its probes." if services.declared else accepted
+def _offered(boot: Timed) -> str:
+    """Return the sentence about what the guest offered at the end of its boot. It claims no more than we saw."""
+    services = boot.services
+    if boot.is_by_probes:
+        return "Its probes responded."
+    if services is None or not services.compared:
+        return "We couldn't compare its services with those that it had."
+    ports = sorted(set(services.ports).difference(services.held))
+    if not ports:
+        return f"Its services ran after {length(boot.high)}."
+    if services.from_network or services.declared:
+        return f"It responds on {listed([str(port) for port in ports], _MOST_PORTS)} after {length(boot.high)}."
+    return f"{words.capital(named_ports(ports, _MOST_PORTS))} accepted after {length(boot.high)}."
 
 
-def _seen_less(services: Services) -> Iterator[str]:
-    """Yield a sentence for each kind of service that the boot's time doesn't cover."""
-    if services.held:
-        yield f"Docker or systemd holds {named_ports(services.held)}, and we didn't see the application respond."
-    if services.newer:
-        yield f"Its backup is older than {listed(services.newer)}, so that wasn't timed."
-    if services.unseen:
-        yield f"We didn't see {listed(services.unseen)} come back, which may be harmless."
+def _unseen(services: Services) -> Iterator[str]:
+    """Yield a sentence for each reason for which the boot proves nothing, although it lacked no service."""
+    if services.unanswered:
+        yield f"Docker or systemd holds {named_ports(services.unanswered)}, and we didn't see the application respond."
+    if services.not_in_backup:
+        yield f"Its backup is older than {listed(services.not_in_backup)}."
+    if services.empty_disks:
+        yield f"Its copy lacked the data of {listed(services.empty_disks)}."
+    if services.doubtful:
+        yield f"We didn't see {listed(services.doubtful)} come back."
 
 
 def _missing(guest: GuestRecovery, boot: Timed) -> str:

@@ -8,7 +8,6 @@ from typing import Final, NamedTuple
 from pytest_pveha.judge import slow_phase
 from pytest_pveha.judge.display_names import stayed_down
 from pytest_pveha.judge.recovery import GuestRecovery
-from pytest_pveha.judge.stored_come_back import InTime
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.report.causes import GuestNames, causes, classic_first
@@ -22,7 +21,7 @@ from pytest_pveha.terms.lists import listed
 
 _MOST_NAMED: Final = 3
 _MOST_LIMITED: Final = 8
-"""How many proven guests a sentence names whose time holds only in part."""
+"""How many proven guests a sentence names whose time has a condition."""
 _LONGEST_DETAILS: Final = 240
 _NO_PROMISE: Final = "Until that is corrected, we can't promise how soon your guests are back."
 _SLOW_PHASES: Final = {
@@ -61,8 +60,6 @@ class Answer:
     """The guest that takes as long as ``within``."""
     slowest_unproven: SlowGuest | None = None
     """A guest without a proof that may take longer than that."""
-    without_services: Sequence[str] = ()
-    """The ids of the proven guests of which the lead promises only that they run."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,12 +85,8 @@ class _Proven(NamedTuple):
     sid: str
     name: str
     seconds: int
-    """Rounded up, so that "within" stays true."""
     rto: float
     boot: Timed
-    only_agent: bool
-    with_services: bool
-    """Whether we saw all its services come up, and could tell which machines they need."""
 
 
 class _Late(NamedTuple):
@@ -120,18 +113,15 @@ def answer(site: KnownSite) -> Answer | None:
         limits = words.joined(_may_take(unproven), *_without_ha(site))
         return Answer(lead, _measured_so_far(site), limits, slowest_unproven=unproven)
     slowest = max(proven, key=lambda guest: (guest.seconds, -guest.rto))
-    seen_less = [guest for guest in proven if not guest.with_services]
-    state = "running again" if seen_less else "back"
-    promise = f"If a node fails, {_who(site, proven)} {state} within {length(slowest.seconds)}."
+    promise = f"If a node fails, {_who(site, proven)} back within {length(slowest.seconds)}."
     return Answer(
-        lead=words.joined(promise, _allowed(slowest, proven), _services(proven, seen_less)),
+        lead=words.joined(promise, _allowed(slowest, proven)),
         basis=_basis(site),
         limits=words.joined(*_limits(site, proven, unproven)),
         within=slowest.seconds,
         rto=slowest.rto,
         slowest_proven=slowest.name,
         slowest_unproven=unproven,
-        without_services=tuple(guest.sid for guest in seen_less),
     )
 
 
@@ -172,9 +162,7 @@ def _proven_guests(site: KnownSite) -> list[_Proven]:
             continue
         if forecast.boot is None or not forecast.outlook.restarts or forecast.latest > rto:
             continue
-        only_agent = forecast.in_time is InTime.ONLY_AGENT
-        seconds = math.ceil(forecast.latest)
-        proven.append(_Proven(guest.id, guest.name, seconds, rto, forecast.boot, only_agent, forecast.shows_services))
+        proven.append(_Proven(guest.id, guest.name, forecast.latest, rto, forecast.boot))
     return proven
 
 
@@ -185,7 +173,7 @@ def _slowest_unproven(site: KnownSite, proven: Sequence[_Proven]) -> SlowGuest |
     slower = []
     for guest in site.forecasts:
         if guest.sid in names and guest.boot and guest.outlook.restarts and guest.latest > promised:
-            slower.append(SlowGuest(names[guest.sid], math.ceil(guest.latest), site.rtos.get(guest.sid)))
+            slower.append(SlowGuest(names[guest.sid], guest.latest, site.rtos.get(guest.sid)))
     return max(slower, key=lambda guest: guest.seconds, default=None)
 
 
@@ -212,15 +200,6 @@ def _allowed(slowest: _Proven, proven: Sequence[_Proven]) -> str:
     if all(guest.rto == slowest.rto for guest in proven):
         return f"You allow {limit(slowest.rto)}."
     return f"You allow {limit(slowest.rto)} for the slowest. The others meet their own limits."
-
-
-def _services(proven: Sequence[_Proven], seen_less: Sequence[_Proven]) -> str:
-    """Return whose services the lead promises; empty if it promises all."""
-    if not seen_less:
-        return ""
-    if len(seen_less) == len(proven):
-        return f"We can't promise {'its' if len(proven) == 1 else 'their'} services."
-    return f"We promise their services too, except in {listed([guest.name for guest in seen_less], _MOST_NAMED)}."
 
 
 def _basis(site: KnownSite) -> str:
@@ -267,7 +246,7 @@ def _measured_so_far(site: KnownSite) -> str:
 
 
 def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None) -> Iterator[str]:
-    """Yield a sentence for each limit of the answer: unproven guests and nodes, and what we didn't see."""
+    """Yield a sentence for each limit of the answer: unproven guests and nodes, and the conditions of the time."""
     covered = {guest.sid for guest in proven}
     if others := [guest.name for guest in site.of(Kind.GUEST) if guest.id not in covered]:
         yield f"That isn't proven for {listed(others, _MOST_NAMED)}."
@@ -275,48 +254,23 @@ def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None
     yield from _without_ha(site)
     yield from _conditions(site, proven)
     yield from _untested_nodes(site)
-    if by_agent := [guest.name for guest in proven if guest.only_agent]:
-        yield f"For {listed(by_agent, _MOST_LIMITED)}, we timed only a first sign of life, such as a ping."
     with_fewer = {guest.sid for guest in site.forecasts if guest.booted_with_fewer}
     if names := [guest.name for guest in proven if guest.sid in with_fewer and not guest.boot.had_its_neighbours]:
         yield f"{listed(names, _MOST_NAMED)} booted with fewer guests than HA may start at once, and may be slower."
-    yield from _doubts_about_services(proven)
-
-
-def _doubts_about_services(proven: Sequence[_Proven]) -> Iterator[str]:
-    """Yield the reasons for which the lead leaves out the services of some guests."""
-    if never_alone := [guest.name for guest in proven if guest.boot.had_its_neighbours]:
-        yield unseen_needs(never_alone, _MOST_LIMITED)
-    if seen_less := [guest.name for guest in proven if not guest.boot.shows_services]:
-        yield unseen_services(seen_less, len(proven), _MOST_LIMITED)
-    if asking := [guest.name for guest in proven if guest.boot.also_asked]:
-        yield f"The services of {listed(asking, _MOST_LIMITED)} ask for other guests, and may not work without them."
-    if needing := [guest.name for guest in proven if guest.boot.leaves_no_doubt and not guest.with_services]:
-        yield f"The services of {listed(needing, _MOST_LIMITED)} need a guest whose services we can't promise."
 
 
 def _conditions(site: KnownSite, proven: Sequence[_Proven]) -> Iterator[str]:
-    """Yield a sentence for the guests whose time needs a machine outside the cluster, and one for HA's rules."""
+    """Yield a sentence for the guests whose time rests on the inventory's word, or on HA's rules."""
     names = {guest.sid: guest.name for guest in proven}
     forecasts = [guest for guest in site.forecasts if guest.sid in names]
     if needing := [guest for guest in forecasts if guest.outlook.outside_needs]:
         machines = sorted(set[str]().union(*(guest.outlook.outside_needs for guest in needing)))
         who = listed([names[guest.sid] for guest in needing], _MOST_LIMITED)
         yield f"For {who}, the time holds only while {listed(machines, _MOST_LIMITED)} can be reached."
+    if vouched := [names[guest.sid] for guest in forecasts if guest.rests_on_inventory]:
+        yield f"For {listed(vouched, _MOST_LIMITED)}, the time holds only if no other guest is needed."
     if apart := [names[guest.sid] for guest in forecasts if guest.needs.guests and guest.needs.gives_up]:
         yield f"For {listed(apart, _MOST_LIMITED)}, the time holds only while HA keeps needed guests on other nodes."
-
-
-def unseen_needs(names: Sequence[str], most: int) -> str:
-    """Return the caveat for guests that we only saw restart."""
-    seen = f"We saw {listed(names, most)} boot only beside running guests"
-    return f"{seen}, so the time may not hold if those fail too."
-
-
-def unseen_services(names: Sequence[str], proven: int, most: int) -> str:
-    """Return the caveat for guests whose services we couldn't compare. It names them unless that is all."""
-    where = "" if len(names) == proven else f" in {listed(names, most, conjunction='or')}"
-    return f"A service{where} may start later or not at all, unless a probe asks its port."
 
 
 def _without_ha(site: KnownSite) -> Iterator[str]:
@@ -340,25 +294,21 @@ def _late_guests(tests: Sequence[JudgedTest]) -> list[_Late]:
 
 
 def _after_late_recovery(late: Sequence[_Late], names: GuestNames) -> Answer:
+    """Return the answer about the first late guest. If its test has found the cause, that comes first."""
     test, claim = late[0]
-    lead = names.sentence(stayed_down(claim.subject, claim, test.id))
+    effect = names.sentence(stayed_down(claim.subject, claim, test.id))
     others = {recovery.claim.subject for recovery in late} - {claim.subject}
     also = f"{counted(len(others), 'other guest')} missed the limit too." if others else ""
-    return Answer(lead, _why_late(test, names), words.joined(also, _NO_PROMISE))
-
-
-def _why_late(test: JudgedTest, names: GuestNames) -> str:
-    """Return why the guest was late in that test: its slow phase, or else the test's cause."""
+    limits = words.joined(also, _NO_PROMISE)
     cause = test.cause
     if cause is None:
-        return ""
+        return Answer(effect, limits=limits)
     if phase := cause.fields.get(slow_phase.FIELD):
-        return _SLOW_PHASES.get(phase, "")
+        return Answer(effect, _SLOW_PHASES.get(phase, ""), limits)
     if cause.code == "recovery_time":
-        return "The test didn't see why."
-    return words.joined(
-        names.sentence(cause.headline), names.sentence(words.first_sentences(cause.details, _LONGEST_DETAILS))
-    )
+        return Answer(effect, "The test didn't see why.", limits)
+    details = names.sentence(words.first_sentences(cause.details, _LONGEST_DETAILS))
+    return Answer(words.joined(names.sentence(cause.headline), effect), details, limits)
 
 
 def _too_slow(site: KnownSite, failed: Sequence[AcceptanceCriterion]) -> Answer | None:

@@ -82,6 +82,7 @@ def outlook(
                 kept_from=_kept_from(state, guest.sid, node),
                 confined_to=_confined_to(state, guest.sid, node),
                 outside_needs=restore.of(guest.sid).needs if restore else (),
+                has_own_node=len(lost) == 1,
                 home=node,
                 lowest_id=lowest_id if lowest_id in hosts or not hosts else "",
                 fails_back_to=fails_back_to.get(guest.sid, "") if GuestId.of(guest.sid).is_container else "",

@@ -1,5 +1,6 @@
 """The classic tests, nodes and guests that a planned acceptance won't reach. Only the plan knows these gaps."""
 
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
@@ -26,7 +27,7 @@ from pytest_pveha.staging.moves.first_arp import shows_its_boot
 from pytest_pveha.staging.moves.liveness import learn
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.boot_settings import BOOT_STORAGE, boot_storage, changed_settings, several_storages
-from pytest_pveha.terms.come_back import PROCESS_ONLY
+from pytest_pveha.terms.come_back import PROCESS_ONLY, how_to_vouch
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.lists import listed
@@ -78,6 +79,12 @@ NOT_RESTARTED = define(
     "Remove that cause. Or remove the VM from consent.restart_once, so that a restore times its boot",
     "unknown",
 )
+ONLY_RESTARTED = define(
+    "only-restarted",
+    "this run only restarts it, which doesn't show whether it needs another guest of its node",
+    "Back it up, so that a restored copy shows that",
+    "unknown",
+)
 NO_FAILBACK = define(
     "no-guest-moves-back",
     "no guest will move back, because no HA rule makes a guest prefer its tested node",
@@ -123,6 +130,7 @@ def foreseen_gaps(
     gaps.update((why.subject, why) for why in foreseen_needs(cluster, known.inventory, asked.staging))
     # only a restore or a restart times a VM's boot, unless a test crashes the VM
     if never_crashes(known.inventory.production):
+        gaps = dict(_only_restarted(cluster, known.inventory, tests, obstacles)) | gaps
         gaps.update(untimed_vms)
     else:
         gaps.update(_after_crashes(observer, asked, document, obstacles, untimed_vms))
@@ -243,6 +251,20 @@ def _vms(
             elif changed_since_backup:
                 vmid = GuestId.of(guest.id).number
                 yield guest.id, BACKUP_OUTDATED(guest.id, settings=listed(changed_since_backup), vmid=vmid)
+
+
+def _only_restarted(
+    cluster: ClusterState, inventory: InventoryFile, tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]
+) -> Iterator[tuple[str, Finding]]:
+    """Yield the guests that restart beside the other guests of their node, and have no copy to show what they need."""
+    restores = {test.footprint.guest: test for test in tests if test.footprint.risk is Risk.RESTORE}
+    guests_on = Counter(cluster.running.values())
+    for guest in inventory.model.ha_guests:
+        restarts = GuestId.of(guest.id).is_container or guest.id in inventory.may_restart
+        has_neighbours = guests_on[cluster.running.get(guest.id, "")] > 1
+        if restarts and has_neighbours and not guest.starts_alone and _why_not_restored(guest.id, restores, obstacles):
+            why = ONLY_RESTARTED(guest.id)
+            yield guest.id, why.advising(f"{why.remedy}. {how_to_vouch(guest.id)}")
 
 
 def _why_not_restored(sid: str, restores: Mapping[str, SuiteTest], obstacles: Mapping[str, Finding]) -> Finding | None:

@@ -33,9 +33,8 @@ def may_lack_a_proof(site: Site) -> set[str]:
     for guest in site.running:
         if guest["storage"] in ("local-lvm", ZFS) and guest["id"] not in replicated:
             names.add(guest["node"])  # the first consent allows no shutdown
-        is_vm = guest["id"].startswith("vm:")
-        can_be_timed = "backup" in site.blocks if is_vm else guest["id"] not in site.unreachable
-        if not can_be_timed:
+        is_mute = guest["id"].startswith("ct:") and guest["id"] in site.unreachable
+        if is_mute or "backup" not in site.blocks:  # this owner adds neither a probe nor `starts_alone`
             names.add(guest["id"])
     return names
 

@@ -14,7 +14,7 @@ from tests.unit.acceptance.test_record import PASSED, how_far
 
 
 def boots_in(seconds: float) -> tuple[Entry]:
-    guest = GuestOutlook("db", ha=True, restarts=True, nodes=["pve2"], rto=300)
+    guest = GuestOutlook("db", ha=True, restarts=True, nodes=["pve2"], rto=300, has_own_node=True)
     earlier = RecoveryTimes(boots={"vm:102": Timed(seconds, seconds, "r0", Timed.RESTART, ended=True)})
     return (Entry("outlook", OutlookLine({"vm:102": guest}, [], earlier).to_json()),)
 

@@ -8,13 +8,11 @@ import pytest
 
 from pytest_pveha import __version__
 from pytest_pveha.acceptance.advice import after_run
-from pytest_pveha.acceptance.record_text import document
 from pytest_pveha.acceptance.repetition import DueRun, due_run
 from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.base.errors import UsageError
 from pytest_pveha.inventory.consent import node_digest
 from pytest_pveha.logbook.evidence.manifest import MANIFEST, write_manifest
-from pytest_pveha.results.report.owners_question import unseen_needs
 from pytest_pveha.run.evacuations import MOVES_UNKNOWN, STOPS_NOT_GRANTED
 from pytest_pveha.run.read_present_site import HaGuest
 from pytest_pveha.scenario.target_needs import ha_guests
@@ -52,8 +50,12 @@ def spared(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def booted(low: float, high: float, **more: Any) -> dict[str, Any]:
-    """Return the part of a verdict's row with a boot of that length. The failover adds 120 to 205 s."""
-    return {"boot": {"low": low, "high": high, "run": "r0", "by": "restart", "nodes": ["pve2"], "ended": True, **more}}
+    """Return the part of a verdict's row with a boot of that length. The failover adds 120 to 205 s.
+
+    Its probes have responded after its restart, and a copy has shown that it starts alone.
+    """
+    boot = {"low": low, "high": high, "run": "r0", "by": "restart", "nodes": ["pve2"], "ended": True}
+    return {"boot": boot | {"lacked_alone": []} | more}
 
 
 def answers(db: dict[str, Any] | None = None, web: dict[str, Any] | None = None) -> dict[str, Any]:
@@ -137,7 +139,7 @@ def test_it_is_complete_once_every_node_has_had_its_turn(lab: Lab) -> None:
 def test_the_signer_attests_page_one_versions_and_end(lab: Lab) -> None:
     team = {"runbook": "r.md", "acknowledged_by": "a", "acknowledged_on": "2026-01-01", "on_call": "b"}
     lab.blocks["organisation"] = team
-    turns(lab, **answers(web=booted(20, 20, ended=False)))
+    turns(lab)
     sentence = finish(lab).attestation
     parts = ("simulated cluster lab", "limits on this page", "Proxmox VE 9.1.9")
     assert [part for part in (*parts, "until 2026-03-31") if part not in sentence] == []
@@ -173,12 +175,6 @@ def test_after_an_update_every_node_needs_another_turn(lab: Lab) -> None:
 def test_only_a_positive_answer_proves_a_guest(lab: Lab, web: dict[str, Any], state: str) -> None:
     turns(lab, **answers(web=web))
     assert open_(lab) == {"vm:102": state}
-
-
-def test_the_signer_names_the_guests_that_never_booted_alone(lab: Lab) -> None:
-    turns(lab, **answers(db=booted(20, 20, lacked_alone=[])))
-    caveat = unseen_needs(["web"], 8)
-    assert caveat in document(lab.combined(), grouped=True).first.limits
 
 
 def test_no_guest_is_proven_by_a_sum_without_a_measured_failover(lab: Lab) -> None:

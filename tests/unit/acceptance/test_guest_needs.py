@@ -14,6 +14,7 @@ from pytest_pveha.acceptance.repetition import due_steps
 from pytest_pveha.acceptance.untested import rows
 from pytest_pveha.logbook.kinds import GroupBoot, GuestOutlook, RecoveryTimes, Services, Timed
 from pytest_pveha.results.history.present_site import HaGuest
+from pytest_pveha.results.report import come_back
 from pytest_pveha.terms.completeness import Kind, State
 from tests.unit.acceptance.conftest import NODES, NOW, POWER, Lab, restore_test
 from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, UNTIMED, answers, restored, spared, turns
@@ -71,21 +72,41 @@ def test_a_guest_that_waits_is_signed_with_its_need_and_without_a_caveat(lab: La
     assert not [row for row in rows(lab.combined()) if WEB in row[1] or "guest" in row[1]]
 
 
-@pytest.mark.parametrize("of_db", [replace(copy(), services=Services([22])), restart(), copy(also_asked=[OTHER])])
-def test_no_service_is_promised_if_those_of_its_need_are_not(lab: Lab, copied: Copied, of_db: Timed) -> None:
-    copied(copy(needs=[DB]), {"boot": of_db.to_json()})
-    answer = lab.record()["answer"]
-    assert (web(lab).state, list(answer["without_services"])) == (State.PROVEN, [DB, WEB])
-    assert "The services of web need a guest" in answer["limits"]
+@pytest.mark.parametrize("group", [{"needs": [DB]}, {"also_asked": [DB]}])
+def test_no_guest_is_proven_while_we_cant_see_the_services_that_it_asks_for(
+    lab: Lab, copied: Copied, group: dict[str, Any]
+) -> None:
+    copied(copy(**group), {"boot": replace(copy(), services=None, ended=False).to_json()})
+    assert web(lab).has_gap(gaps.NEED_OPEN, gaps.NEED_UNPROVEN)
 
 
-@pytest.mark.parametrize("asked", [DB, OTHER])
-def test_a_service_that_runs_but_asks_for_another_guest_is_not_promised(lab: Lab, copied: Copied, asked: str) -> None:
-    """A worker without a port runs long before it reaches its database, with HA or without."""
-    copied(copy(also_asked=[asked]))
-    answer = lab.record()["answer"]
-    assert (web(lab).state, list(answer["without_services"])) == (State.PROVEN, [WEB])
-    assert answer["lead"].endswith("except in web.")
+def test_guests_that_ask_each_other_are_proven_together(lab: Lab, copied: Copied) -> None:
+    copied(copy(also_asked=[DB]), {"boot": copy(60, also_asked=[WEB]).to_json()})
+    record = lab.record()
+    assert record["answer"]["lead"].startswith("If a node fails, your guests are back within 4 min 25 s.")
+    terms = {row["guest"]: row["terms"][-1] for row in record["come_back"]["guests"]}
+    boot = {"name": "boot", "seconds": 60, "measured": True}
+    assert terms == {DB: boot, WEB: boot | {"guest": DB}}
+
+
+def test_a_guest_is_proven_without_one_outside_ha_that_it_only_asks_for(lab: Lab, copied: Copied) -> None:
+    copied(copy(also_asked=[OTHER]))
+    (row,) = (row for row in come_back.rows(lab.combined().forecasts, [], {}) if row.guest == WEB)
+    assert (web(lab).state, OTHER in row.seen) == (State.PROVEN, True)
+
+
+def test_the_remedy_and_the_next_run_are_for_the_guest_that_takes_so_long(lab: Lab, copied: Copied) -> None:
+    copied(copy(10, needs=[DB]), {"boot": copy(200).to_json(), "expected": [120, 405]})
+    guest = web(lab)
+    assert (guest.has_gap(gaps.MAY_MISS_RTO), guest.retry) == (True, ProvingRun(restore=DB))
+    assert "The boot of db takes 3 min 20 s" in guest.remedy
+
+
+def test_a_restore_is_due_if_the_wait_has_outgrown_its_copys(lab: Lab, copied: Copied) -> None:
+    copied(copy(needs=[DB], waited=30))
+    assert (web(lab).has_gap(gaps.WAIT_UNTRIED), job_restores_web(lab)) == (True, True)
+    copied(copy(needs=[DB], waited=30))
+    assert web(lab).has_gap(gaps.MAY_WAIT_LONGER)
 
 
 def test_only_a_guest_that_booted_with_fewer_keeps_the_caveat(lab: Lab, copied: Copied) -> None:
@@ -155,15 +176,6 @@ def test_a_restore_is_due_once_the_needed_guest_is_under_ha(lab: Lab, copied: Co
     assert [job_restores_web(lab, guests=guests) for guests in (today(), today(0, OTHER))] == [False, True]
 
 
-def test_a_vm_whose_services_we_cant_see_is_unproven_if_it_asks_for_a_guest_outside_ha(
-    lab: Lab, copied: Copied
-) -> None:
-    copied(replace(copy(unmet=[OTHER]), services=Services([22]), lacked_alone=None))
-    assert web(lab).has_gap(gaps.MAY_NEED_GUEST_WITHOUT_HA)
-    assert "`ha-manager add vm:103`" in web(lab).remedy
-    assert job_restores_web(lab, guests=today(0, OTHER))
-
-
 @pytest.mark.parametrize("unmet", [[NAS], []])
 def test_nothing_else_is_blamed_while_the_copy_of_a_needed_guest_doesnt_work(
     lab: Lab, copied: Copied, unmet: list[str]
@@ -203,7 +215,6 @@ def test_after_the_proposed_line_a_restart_is_due_and_proves_the_guest(lab: Lab,
     turns(lab, **answers(web={"boot": merged(lacking(unmet=[NAS]), restart()).to_json(), "expected": [130, 215]}))
     assert web(lab).state is State.PROVEN
     assert f"For web, the time holds only while {NAS} can be reached." in lab.record()["answer"]["limits"]
-    assert "We saw db and web boot only beside running guests" in lab.record()["answer"]["limits"]
     declare(lab)
     assert web(lab).has_gap(gaps.NEEDS_MACHINE)
 
@@ -281,5 +292,5 @@ def test_what_a_copy_has_shown_expires_although_the_guest_has_restarted_since(
     del lab.blocks["backup"]
     boot = lab.status(days=60).evidence.answers[WEB].forecast.boot
     assert boot is not None
-    assert (web(lab, days=60).state, boot.had_its_neighbours, boot.high) == (State.PROVEN, True, 20)
+    assert (web(lab, days=60).has_gap(gaps.ONLY_RESTARTED), boot.high) == (True, 20)
     assert boot.group == GroupBoot(3, waited=400)

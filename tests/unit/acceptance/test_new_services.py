@@ -75,10 +75,9 @@ def test_a_new_service_spares_no_restart(lab: Lab, copied: Copied, monkeypatch: 
         pytest.param(having(OLD, NEW), [OLD], id="removed"),
         pytest.param(having(OLD), [], id="not read today"),
         pytest.param(having(), [OLD], id="not recorded"),
-        pytest.param(having("UDP port 53", unseen=["its units"]), [OLD], id="not read then"),
+        pytest.param(having("UDP port 53", unseen=["its units"], probed=[80]), [OLD], id="not read then"),
         pytest.param(having("worker@1.service"), ["worker@2.service"], id="instance"),
         pytest.param(having(OLD, not_awaited=[NEW]), [OLD, NEW], id="restless then"),
-        pytest.param(having(OLD, newer=[NEW]), [OLD, NEW], id="newer than the backup"),
     ],
 )
 def test_no_gain_reopens_nothing(lab: Lab, copied: Copied, boot: Timed, enabled: list[str]) -> None:

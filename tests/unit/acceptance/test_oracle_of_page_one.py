@@ -55,7 +55,7 @@ def test_it_notices_figures_and_counts_that_leave_something_out(lab: Lab) -> Non
         (PAGE, ">db</text>", ">mail</text>", UNTRUE),
         (PAGE, "<strong>1 of 2</strong>", "<strong>2 of 2</strong>", UNTRUE),
         (PAGE, "<strong>3 of 3</strong>", "<strong>2 of 3</strong>", UNTRUE),
-        (PAGE, "web is running again", "your 2 HA guests are running again", UNTRUE),
+        (PAGE, "web is back", "your 2 HA guests are back", UNTRUE),
         (PAGE, "back after 2 min 27 s", "back after 2 min 7 s", UNTRUE),
         (PAGE, "6 live migrations", "2 live migrations", UNTRUE),
     ]

@@ -38,13 +38,14 @@ def count_words(text: str) -> int:
 
 
 def test_an_accepted_page_is_short_and_has_each_limit_once(lab: Lab) -> None:
-    turns(lab, **answers(web=booted(20, 20, ended=False)))
+    lab.blocks["guests"][1]["starts_alone"] = True
+    turns(lab, **answers(web=booted(20, 20, lacked_alone=None)))
     record = lab.combined()
     first, rest = printed(record)
     assert count_words(first) <= MOST_WORDS
     assert ("Power cut passed" in first, "Power cut passed" in rest) == (True, True)
-    limits = ["first sign of life", "may start later", "only beside running", "after a crash"]
-    assert [first.count(text) for text in (*limits, record.completeness.until)] == [1] * 5
+    limits = ["no other guest is needed", "after a crash"]
+    assert [first.count(text) for text in (*limits, record.completeness.until)] == [1] * 3
     moved = [record.answer.basis, "Runbook known to the team"]
     assert [(text in first, text in rest) for text in moved] == [(False, True)] * 2
 

@@ -99,6 +99,7 @@ def test_the_signed_time_has_todays_start_tasks(lab: Lab, waits: int, within: in
 @pytest.mark.parametrize("is_unseen", [True, False])
 def test_a_guest_whose_start_was_never_seen_is_unproven(lab: Lab, is_unseen: bool) -> None:
     copy = {"low": 0, "high": 20, "run": "r0", "by": "copy", "nodes": ["pve2"], "ended": True}
+    copy["services"] = {"ports": [22], "compared": True}
     turns(lab, **answers(web={"boot": copy, "start_unseen": True}))
     guests = web_now(start_unseen=is_unseen, starts_together=1)
     assert open_(lab, guests=guests) == ({"vm:102": State.UNPROVABLE} if is_unseen else {})

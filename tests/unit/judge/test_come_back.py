@@ -1,6 +1,7 @@
 """Whether a production guest would come back. In each journal, the failover of vm:101 takes 126 to 130 s."""
 
 from dataclasses import replace
+from itertools import accumulate
 from typing import Any
 
 import pytest
@@ -50,11 +51,15 @@ from tests.support.journal_builder import (
 from tests.support.verdict_schema import validate_verdict
 
 DB = "vm:200"
-GUEST = GuestOutlook("db", ha=True, restarts=True, nodes=["pve2"], rto=300)
+GUEST = GuestOutlook("db", ha=True, restarts=True, nodes=["pve2"], rto=300, has_own_node=True)
 
 
 def booted(low: float, high: float, by: str = Timed.RESTART, *, ended: bool = True) -> RecoveryTimes:
     return RecoveryTimes(boots={DB: Timed(low, high, "r0", by, ["pve3"], ended=ended)})
+
+
+def offering(services: Services | None, by: str = Timed.RESTART, high: float = 41) -> RecoveryTimes:
+    return RecoveryTimes(boots={DB: Timed(20, high, "r0", by, ["pve3"], ended=True, services=services)})
 
 
 def trial(what: str, outcome: str = "passed", node: str = "pve2") -> Entry:
@@ -103,7 +108,7 @@ def test_the_bound_is_rounded_up_and_the_remedy_is_for_its_larger_part(
     whole = verdict(journal(booted(10, boot), *SHOWN, waits=waits))
     (late,) = next(test["findings"] for test in whole["tests"] if test["id"] == "come-back")
     _, latest = whole["come_back"]["guests"][0]["expected"]
-    assert latest < late["fields"]["latest"] < latest + 1
+    assert latest == late["fields"]["latest"] == 368
     assert ("max_workers" in late["remedy"]) == blames_waits
 
 
@@ -112,9 +117,12 @@ def test_the_bound_is_rounded_up_and_the_remedy_is_for_its_larger_part(
     [
         (booted(20, 25), {}, ("accepted", "accepted", [])),
         (booted(20, 25), {"waits": 80}, WARNED),
-        (booted(0, 25, Timed.COPY), {}, ("accepted", "accepted", [])),
-        (booted(0, 25, Timed.COPY, ended=False), {"serves": False}, ("accepted", "shown in part", [])),
-        (booted(20, 25, ended=False), {"serves": False}, ("accepted", "shown in part", [])),
+        (booted(20, 25), {"has_own_node": False}, ("accepted", "not shown", [])),
+        (booted(20, 25), {"has_own_node": False, "starts_alone": True}, ("accepted", "accepted", [])),
+        (offering(Services([22], compared=True), Timed.COPY), {}, ("accepted", "accepted", [])),
+        (booted(0, 25, Timed.COPY), {}, ("accepted", "not shown", [])),
+        (booted(0, 25, Timed.COPY, ended=False), {"serves": False}, ("accepted", "not shown", [])),
+        (booted(20, 25, ended=False), {"serves": False}, ("accepted", "not shown", [])),
         (booted(120, 121), {}, WARNED),
         (booted(245, 246), {}, REJECTED),
         (booted(0, 400, Timed.LIVE_COPY), {}, WARNED),
@@ -186,6 +194,7 @@ def test_a_crash_teaches_later_runs_failover_and_boot() -> None:
     ).times
     boot = times.boots["vm:101"]
     assert ([*times.failovers], boot.low, round(boot.high), boot.nodes) == (["crm-master"], 20, 20, ["pve2"])
+    assert boot.after_failover
 
 
 @pytest.mark.parametrize(
@@ -261,10 +270,7 @@ def test_a_restarted_vm_is_timed_until_its_system_has_started(state: str, ended:
 ALL = Services([22, 443, 5432], compared=True)
 LACKING = Services([22, 443], compared=True, closed=[5432])
 REDUCED = Services([22, 443], compared=True)
-
-
-def offering(services: Services | None, by: str = Timed.RESTART, high: float = 41) -> RecoveryTimes:
-    return RecoveryTimes(boots={DB: Timed(20, high, "r0", by, ["pve3"], ended=True, services=services)})
+HELD = replace(ALL, held=[443])
 
 
 @pytest.mark.parametrize("services", [ALL, LACKING])
@@ -287,21 +293,22 @@ def test_a_missing_service_leaves_the_guest_unproven_and_rejects_nothing(by: str
     ("services", "said"),
     [
         (ALL, "Ports 22, 443 and 5432 accepted after 41 s."),
-        (Services([22]), "Port 22 accepted after 41 s. We couldn't compare that with the original."),
+        (Services([22]), "We couldn't compare its services with those that it had."),
         (
             Services([22, 8080], True, held=[8080]),
             "Docker or systemd holds port 8080, and we didn't see the application respond.",
         ),
-        (Services([22], True, newer=["shop.service"]), "Its backup is older than shop.service, so that wasn't timed."),
-        (Services([22], True, declared=True), "Port 22 accepted after 41 s. We know only the ports of its probes."),
+        (Services([22], True, newer=["shop.service"]), "Its backup is older than shop.service."),
+        (Services([22], True, declared=True), "It responds on 22 after 41 s."),
+        (Services([22, 443], True, from_network=True), "It responds on 22 and 443 after 41 s."),
         (
             Services([22], True, moved=[443]),
-            "Port 22 accepted after 41 s. Port 443 stayed closed, and may have moved with a floating address.",
+            "We didn't see port 443 come back.",
         ),
-        (None, "We didn't compare its ports."),
+        (None, "Its probes responded."),
     ],
 )
-def test_the_row_names_the_ports_or_says_that_we_saw_less(services: Services | None, said: str) -> None:
+def test_the_row_claims_no_more_than_we_saw(services: Services | None, said: str) -> None:
     (row,) = come_back.rows(forecasts_of(verdict(journal(offering(services), *SHOWN))), [], {})
     assert row.seen.splitlines()[-1] == said
 
@@ -315,6 +322,12 @@ def test_the_row_names_the_ports_or_says_that_we_saw_less(services: Services | N
         pytest.param(offering(LACKING, Timed.COPY), offering(ALL), ALL, id="only a restart has timed them"),
         pytest.param(offering(ALL), offering(LACKING, Timed.COPY), ALL, id="a copy doesn't undo a restart"),
         pytest.param(offering(ALL), offering(LACKING), LACKING, id="a later restart does"),
+        pytest.param(offering(HELD), offering(ALL, Timed.COPY), ALL, id="a copy shows the application behind Docker"),
+        pytest.param(offering(ALL, Timed.COPY), offering(HELD), ALL, id="so does an earlier one"),
+        pytest.param(offering(REDUCED), offering(replace(ALL, held=[5432])), replace(ALL, held=[5432]), id="new port"),
+        pytest.param(offering(ALL, Timed.COPY), booted(20, 25, ended=False), ALL, id="a ping takes no proof away"),
+        pytest.param(offering(ALL, Timed.COPY), booted(0, 9, Timed.LIVE_COPY, ended=False), ALL, id="nor a live copy"),
+        pytest.param(offering(ALL, Timed.COPY), booted(0, 9, Timed.COPY, ended=False), None, id="a mute copy does"),
     ],
 )
 def test_which_boot_tells_of_the_services(old: RecoveryTimes, new: RecoveryTimes, stays: Services) -> None:
@@ -335,6 +348,8 @@ def copy_offering(services: Services) -> RecoveryTimes:
         pytest.param([LACKING, Services([22])], ["port 5432"], id="nor a copy that we couldn't compare"),
         pytest.param([LACKING, "restart", ALL], [], id="a whole copy does"),
         pytest.param(["restart"], None, id="without a copy, we don't know"),
+        pytest.param(["restart", HELD], None, id="nor if its application didn't respond"),
+        pytest.param(["restart", replace(ALL, newer=["a.service"])], None, id="nor if its backup lacks a service"),
     ],
 )
 def test_what_a_copy_has_lacked_stays_until_a_copy_offers_it(runs: list[Any], lacked: list[str] | None) -> None:
@@ -343,7 +358,8 @@ def test_what_a_copy_has_lacked_stays_until_a_copy_offers_it(runs: list[Any], la
     for run in runs:
         times = updated(times, restarts[run] if isinstance(run, str) else copy_offering(run))
     assert times.boots[DB].lacked_alone == lacked
-    assert outcome(journal(times, *SHOWN, rto=900))[:2] == ("accepted", "not shown" if lacked else "accepted")
+    result = "accepted" if lacked == [] else "not shown"
+    assert outcome(journal(times, *SHOWN, rto=900, has_own_node=False))[:2] == ("accepted", result)
 
 
 def test_a_restart_does_not_overrule_a_copy_of_the_same_run() -> None:
@@ -462,12 +478,18 @@ def test_a_restore_completes_a_restart_that_showed_only_the_agent() -> None:
     assert (boot.low, boot.high, boot.ended) == (20, 490, True)
 
 
-def test_a_verdict_of_an_earlier_version_proves_only_the_agent() -> None:
-    stored = verdict(journal(booted(0, 25, Timed.COPY), *SHOWN))
-    del stored["come_back"]["guests"][0]["boot"]["ended"]
+def test_the_first_response_in_a_verdict_of_an_earlier_version_proves_nothing() -> None:
+    stored = verdict(journal(booted(0, 25, Timed.COPY, ended=False), *SHOWN))
+    stored["come_back"]["guests"][0] |= {"in_time": "agent", "result": "shown in part"}
+    validate_verdict(stored)
     (forecast,) = forecasts_of(stored)
-    assert (forecast.in_time, forecast.outcome) == (InTime.ONLY_AGENT, Outcome.IN_PART)
-    assert come_back.ONLY_AGENT in come_back.rows([forecast], [], {})[0].result
+    assert (forecast.in_time, forecast.outcome) == (InTime.UNKNOWN, Outcome.NOT_SHOWN)
+    assert "agent" not in come_back.rows([forecast], [], {})[0].seen
+
+
+def test_a_newer_copy_can_shorten_the_time_that_restarts_have_taken_from_a_copy() -> None:
+    runs = offering(ALL, Timed.COPY, 200), offering(HELD), offering(ALL, Timed.COPY, 60), offering(HELD)
+    assert [times.boots[DB].high for times in accumulate(runs, updated)] == [200, 200, 200, 60]
 
 
 @pytest.mark.parametrize(

@@ -30,6 +30,7 @@ from tests.unit.judge.test_come_back import journal, restore_of
 SHOP = "vm:200"
 DB = "vm:201"
 DNS = "vm:202"
+FILES = "vm:203"
 NAS = "10.0.0.5"
 FAILOVERS = {"other": Timed(120, 121)}
 WHOLE = Services([80], compared=True)
@@ -98,6 +99,36 @@ def test_a_guest_is_back_after_all_that_it_needs_through_others() -> None:
     assert shop(guest(SHOP, copy(90, needs=[DB], resumes=7)), guest(DB, copy())).latest == 205 + 90
 
 
+def test_needs_that_boot_side_by_side_are_not_added_up() -> None:
+    needs = guest(DB, copy(needs=[DNS], resumes=11)), guest(FILES, copy(needs=[DNS], resumes=30)), guest(DNS, copy())
+    assert shop(guest(SHOP, copy(needs=[DB, FILES], resumes=7)), *needs).latest == 205 + 20 + 30 + 7
+
+
+def test_a_guest_that_only_asks_is_back_no_sooner_than_the_others_and_no_later() -> None:
+    name_servers = guest(DNS, copy(90, also_asked=[DB])), guest(DB, copy(60, also_asked=[DNS]))
+    asking = shop(guest(SHOP, copy(also_asked=[DB, DNS], waited=0)), *name_servers)
+    assert (asking.latest, asking.in_time) == (205 + 90, InTime.YES)
+    assert {(one.latest, one.in_time) for one in with_needs(name_servers).values()} == {(205 + 90, InTime.YES)}
+
+
+def test_a_guest_is_back_no_sooner_than_what_its_need_asks_for() -> None:
+    others = guest(DB, copy(also_asked=[DNS])), guest(DNS, copy(90))
+    assert shop(guest(SHOP, copy(needs=[DB], resumes=7, waited=35)), *others).latest == 205 + 90
+
+
+def test_what_a_monitor_polls_does_not_hold_up_those_that_report_to_it() -> None:
+    monitor = guest(DNS, copy(30, also_asked=[DB, SHOP]))
+    assert shop(guest(SHOP, copy(also_asked=[DNS])), monitor, guest(DB, copy(150))).latest == 205 + 30
+
+
+@pytest.mark.parametrize(
+    ("asked", "in_time"),
+    [(guest(DB, None), InTime.UNKNOWN), (guest(DB, copy(200)), InTime.MAYBE), (guest(DB, None, ha=False), InTime.YES)],
+)
+def test_only_an_asked_guest_under_ha_must_be_proven(asked: GuestRecovery, in_time: InTime) -> None:
+    assert shop(guest(SHOP, copy(also_asked=[DB])), asked).in_time is in_time
+
+
 def test_guests_that_need_each_other_resume_after_the_slower_boot() -> None:
     pair = guest(SHOP, copy(90, needs=[DB], resumes=7)), guest(DB, copy(needs=[SHOP], resumes=11))
     assert (shop(*pair).latest, shop(*pair).in_time) == (205 + 90 + 11 + 7, InTime.YES)
@@ -119,8 +150,9 @@ def test_a_guest_is_proven_only_if_its_needs_are(db: GuestRecovery) -> None:
     assert shop(guest(SHOP, copy(needs=[DB])), db).in_time is InTime.UNKNOWN
 
 
-@pytest.mark.parametrize(("waited", "in_time"), [(185, InTime.YES), (184, InTime.UNKNOWN)])
+@pytest.mark.parametrize(("waited", "in_time"), [(115, InTime.YES), (114, InTime.UNKNOWN)])
 def test_a_guest_waits_only_as_long_as_its_copy_did(waited: float, in_time: InTime) -> None:
+    """Both share their fence, and the database may start 15 s after the shop."""
     assert shop(guest(SHOP, copy(needs=[DB], waited=waited)), guest(DB, copy(100))).in_time is in_time
 
 
@@ -160,6 +192,12 @@ def test_the_inventory_excuses_only_outside_machines(boots: list[Timed], declare
     assert shop(guest(SHOP, merged(*boots), outside_needs=declared), guest(DB, copy())).in_time is in_time
 
 
+def test_the_inventory_can_say_that_a_guest_with_a_nas_only_asks_its_name_server() -> None:
+    boot = merged(lacking(unmet=[NAS], needs=[DNS]), restart())
+    recovery = shop(guest(SHOP, boot, outside_needs=[NAS], starts_alone=True), guest(DNS, copy(90)))
+    assert (recovery.in_time, recovery.latest, recovery.rests_on_inventory) == (InTime.YES, 205 + 90, True)
+
+
 @pytest.mark.parametrize(
     ("boot", "today", "latest", "in_time"),
     [
@@ -169,7 +207,7 @@ def test_the_inventory_excuses_only_outside_machines(boots: list[Timed], declare
         (copy(60, together=2), 6, 325, InTime.YES),
         (merged(copy(60), restart(together=6)), 6, 325, InTime.YES),
         (copy(60), 12, 445, InTime.UNKNOWN),
-        pytest.param(restart(60, together=0), 12, 265, InTime.YES, id="version 0.7"),
+        pytest.param(replace(restart(60, together=0), lacked_alone=[]), 12, 265, InTime.YES, id="version 0.7"),
     ],
 )
 def test_more_guests_at_once_stretch_a_boot(boot: Timed, today: int, latest: float, in_time: InTime) -> None:

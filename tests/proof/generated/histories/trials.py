@@ -1,7 +1,6 @@
 """Try what a record promises, in forks of the simulated site. No code of a run takes part."""
 
 from collections.abc import Collection
-from math import inf
 
 from pytest_pveha.sim.world.world import World
 from tests.oracle.signed_record import Trials
@@ -17,18 +16,16 @@ def try_failures(world: World, exempt: Collection[str], nodes: Collection[str] =
     for name in exempt:
         changes.end(world, name)
     recoveries = {}
-    agents = {}
     services = {}
     stopped = []
     for node in nodes or world.nodes:
         if any(node in guest.processes for guest in world.guests.values()):
             loss = in_fork(world, _lose_as_master, node)
             recoveries |= loss.booted
-            agents |= {sid: seconds for sid, seconds in loss.responded.items() if seconds < inf}
             services |= loss.serves
             stopped += in_fork(world, _reboot, node)
     can_restore = not any(world.points.ask("restore_error", "", guest) for guest in world.guests.values())
-    return Trials(recoveries, stopped, world.pbs.answering and can_restore, _migrates(world), agents, services)
+    return Trials(recoveries, stopped, world.pbs.answering and can_restore, _migrates(world), services)
 
 
 def _migrates(world: World) -> bool:

@@ -121,4 +121,4 @@ def _cut(world: World, node: str, has_memory: bool) -> dict[str, Return]:
     assert world.nodes[node].crm.state == "master"
     loss = worst_loss(world, node)
     away = [guest.sid for guest in _under_ha(world) if node in guest.processes]
-    return {sid: Return(loss.booted[sid], loss.serves[sid], has_memory) for sid in away}
+    return {sid: Return(loss.serves[sid], has_memory) for sid in away}

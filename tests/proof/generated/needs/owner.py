@@ -23,6 +23,7 @@ _MOST_STEPS = 12
 _ADD = re.compile(r"`ha-manager add (\S+)`")
 _RULE = re.compile(r"`ha-manager rules add resource-affinity (\S+) --affinity negative --resources (\S+)`")
 _LINE = re.compile(r"add `(.+?)` under `backup.restore.guests`")
+_ALONE = re.compile(r"`- (\{id: \S+, starts_alone: true\})`")
 _START_AT_BOOT = re.compile(r"`systemctl enable |`docker update --restart |[Ll]et an enabled service start ")
 _RESTART = re.compile(r"allow the restart that `pveha plan (.+?)` offers")
 
@@ -51,7 +52,6 @@ class Audit:
             "guests": len(self.returns),
             "proven": len(self.proven),
             "provable": len(self.provable),
-            "without_services": self.record.stored["answer"]["without_services"],
             "needless_gaps": {sid: reasons.get(sid) for sid in sorted(self.provable - self.proven)},
             "late": {sid: [signed[sid], self.returns[sid].serves] for sid in services.late(self.record, self.returns)},
         }
@@ -139,6 +139,8 @@ class OwnerWithNeeds(Owner):
             take(f"the rule {rule}", self.site.call, changes.keep_apart, rule, sids)
         for line in _LINE.findall(advice):
             take(line, self._add_line, sid, line)
+        for line in _ALONE.findall(advice):
+            take(line, self._vouch, sid, line)
         for options in _RESTART.findall(advice):
             take(f"the restarts that the plan offers for {sid}", self._allow, ["plan", SITE, *shlex.split(options)])
         if "Make its service retry" in advice and not rules:  # none is proposed, or HA hasn't taken it
@@ -155,6 +157,16 @@ class OwnerWithNeeds(Owner):
         inventory = self.inventory
         inventory["backup"]["restore"].setdefault("guests", {}).update(YAML(typ="safe").load(line))
         self.site.write_inventory(inventory)
+        return True
+
+    def _vouch(self, sid: str, line: str) -> bool:
+        """Add the line if it is true. Return whether we added it."""
+        if self.site.call(changes.guests_needed_by, sid):
+            return False
+        inventory = self.inventory
+        entries = {entry["id"]: entry for entry in inventory.get("guests", ())}
+        entries[sid] = entries.get(sid, {}) | YAML(typ="safe").load(line)
+        self.site.write_inventory(inventory | {"guests": list(entries.values())})
         return True
 
     def _new_steps(self) -> Iterator[list[str]]:

@@ -16,9 +16,9 @@ from tests.support import report_samples as samples
 POWER_CUT = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
 
 
-def forecast(name, latest=218, *, boots=(0, 13), ended=True, compared=True, lacked_alone=(), **changes):
-    services = Services([22], compared=compared)
-    boot = Timed(*boots, "r1", Timed.RESTART, ended=ended, services=services, lacked_alone=lacked_alone).to_json()
+def forecast(name, latest=218, *, boots=(0, 13), **changes):
+    services = Services([22], compared=True)
+    boot = Timed(*boots, "r1", Timed.RESTART, ended=True, services=services, lacked_alone=()).to_json()
     row = {"guest": name, "name": name, "ha": True, "result": "accepted", "in_time": "yes", "nodes": ["pve2"]}
     row |= {"why": "", "doubt": "", "shown": {}, "boot": boot, "expected": [120, latest], "rto": 300}
     return GuestRecovery.of(GuestComeBack.from_json(row | changes), {"other": Timed(120, 121)})
@@ -39,18 +39,6 @@ def test_the_time_is_that_of_the_slowest_guest_and_rounded_up():
     assert told.lead == "If a node fails, your guests are back within 3 min 38 s. You allow 5 min."
     assert (told.within, told.rto) == (218, 300)
     assert all(part in told.basis for part in ("a test guest", "2 min 18 s", "13 s", "calculated"))
-
-
-@pytest.mark.parametrize("less", [{"ended": False}, {"compared": False}, {"lacked_alone": None}])
-def test_the_lead_promises_only_the_services_that_a_copy_has_shown(less):
-    """An agent, a VM without one, and a restart beside running guests show less."""
-    told = answer(site(forecast("web"), forecast("db", **less)))
-    assert told.lead == (
-        "If a node fails, your guests are running again within 3 min 38 s. You allow 5 min. "
-        "We promise their services too, except in db."
-    )
-    assert told.without_services == ("db",)
-    assert answer(site(forecast("db", **less))).lead.endswith("We can't promise its services.")
 
 
 @pytest.mark.parametrize("state", [State.MISSING, State.UNPROVABLE, State.EXCEPTED])
@@ -97,10 +85,9 @@ def test_each_guest_is_held_to_its_present_rto():
     assert "isn't proven for mail" in told.limits
 
 
-def test_the_limits_name_untested_nodes_and_guests_of_which_only_the_agent_was_seen():
-    told = answer(site(forecast("web", ended=False), forecast("db"), states={"pve3": State.MISSING}))
+def test_the_limits_name_untested_nodes():
+    told = answer(site(forecast("web"), forecast("db"), states={"pve3": State.MISSING}))
     assert "loss of pve3" in told.limits
-    assert "For web, " in told.limits
 
 
 @pytest.mark.parametrize("states", [{"web": State.MISSING}, {"web": State.FAILED}, {"pve1": State.FAILED}])
@@ -121,13 +108,13 @@ def test_a_standby_has_no_answer_about_a_failed_node():
     assert answer(site(states={"web": State.PROVEN})) is None
 
 
-def test_a_rejection_begins_with_the_production_guest_that_stayed_down_and_why():
+def test_a_rejection_begins_with_its_cause_and_names_the_production_guest_that_stayed_down():
     late = Claim.from_json(samples.claim("vm:101", 900, 899, 901, "rejected"))
     claims = [replace(late, subject="vm:9100", test_guest=True, high=None), late]
     test = JudgedTest(POWER_CUT, verdict="rejected", claims=claims, findings=[samples.found("HA did not fence pve1")])
     told = answer(site(forecast("web"), failed=[test]))
-    assert told.lead == "db stayed down for 15 min in the test “Power cut”. You allow 4 min."
-    assert (told.basis, told.within) == ("HA did not fence pve1.", None)
+    assert told.lead == "HA did not fence pve1. db stayed down for 15 min in the test “Power cut”. You allow 4 min."
+    assert told.within is None
 
 
 def test_a_test_that_failed_before_this_run_is_told_as_such():
