@@ -80,6 +80,7 @@ MEASURES = (
     "downtime",
     "service_downtime",
     "lost_writes",
+    "lost_commits",
     "data_loss",
     "write_stall",
     "answer_slowdown",

@@ -24,6 +24,7 @@ MARKERS = (
     "scenario(name): the scenario of the record that the test belongs to, or the part of it that it shows",
     "roles(*names): the roles that the victim plays; the test runs once for each",
     "needs(**what): what the cluster must have for the test to apply",
+    "commits(write=…, read=…): two commands that write numbers into the guest's database, and read them back",
     "repeats(*tests): these tests inject the same faults, so small scopes leave the test out if all of them run",
 )
 
@@ -114,6 +115,17 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption("--pveha-seed", metavar="S", type=int, help="with --pveha-campaign: which draw; default: 1")
     group.addoption("--pveha-step", metavar="K", type=int, help="with --pveha-campaign: its K-th scenario alone")
     parser.addini("pveha", "this configuration is meant for pytest-pveha's suites", type="bool", default=None)
+
+
+def pytest_addhooks(pluginmanager: pytest.PytestPluginManager) -> None:
+    """Let testinfra and pytest-ansible both add ``--ansible-inventory``, if the command has ``--inventory``.
+
+    pytest would end with a traceback at the second. We can't prevent that if it loads both before us.
+    """
+    config = pluginmanager.get_plugin("pytestconfig")
+    if isinstance(config, pytest.Config) and typed(config.invocation_params.args):
+        for plugin in ("testinfra", "pytest-ansible"):
+            config._parser.getgroup(plugin)._arggroup.conflict_handler = "resolve"
 
 
 @pytest.hookimpl(tryfirst=True)  # before pytest imports the conftest.py of a folder that it took for one with tests

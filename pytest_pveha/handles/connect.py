@@ -16,7 +16,6 @@ from pytest_pveha.handles.ceph import Ceph
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.cluster.corosync_only import BareCluster, NoApi
 from pytest_pveha.handles.driver import BmcDriver, PduDriver, Place
-from pytest_pveha.handles.guests.agent import inside
 from pytest_pveha.handles.guests.application import Client, Host, Page
 from pytest_pveha.handles.guests.guest import ClusteredService, Guest, Guests, Nodes, TcpProbe
 from pytest_pveha.handles.layout import Layout
@@ -69,14 +68,14 @@ def clients(inventory: InventoryFile, clock: Clock) -> Clients:
 def site_over(inventory: InventoryFile, api: PveApi, nodes: Nodes, clock: Clock) -> Site:
     """Return the site's handles, which use this API and these nodes."""
     cluster = BareCluster(nodes, api, clock) if isinstance(api, NoApi) else Cluster(api, nodes)
-    return Site(
+    site = Site(
         name=inventory.name,
         simulated=inventory.simulated,
         clock=clock,
         cluster=cluster,
         ceph=Ceph(api),
         nodes=nodes,
-        inside=lambda sid, node: inside(sid, node, api, nodes),
+        inside=cluster.inside,
         without_dead_men=inventory.model.consent is not None and inventory.model.consent.without_dead_men,
         may_connect_copies=inventory.may_connect_copies,
         copies=RestoredGuests(api),
@@ -115,6 +114,8 @@ def site_over(inventory: InventoryFile, api: PveApi, nodes: Nodes, clock: Clock)
             name: _operator(switch.operator) for name, switch in inventory.model.switches.items() if switch.operator
         },
     )
+    cluster.find_guest = site.guest
+    return site
 
 
 def _services(inventory: InventoryFile) -> tuple[ClusteredService, ...]:

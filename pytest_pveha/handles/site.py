@@ -1,7 +1,7 @@
 """The whole site: all handles, built once from an inventory."""
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from pytest_pveha.base.clock import READ, Clock, Deadline
 from pytest_pveha.base.errors import SiteError
@@ -91,6 +91,17 @@ class Site:
     """The inventory's block of that name."""
     parts: SiteParts | None = None
     """What the cluster itself says that it has; None without Proxmox VE."""
+
+    def guest(self, key: str | int) -> Guest:
+        """Return the guest with that name, id or VMID, also if the inventory lacks it, or raise UsageError."""
+        known = {guest.sid: guest for guest in (*self.guests, *self.without_ha)}
+        if key in known:
+            return known[str(key)]
+        for sid, row in self.cluster.guests().items():
+            guest = known.get(sid) or Guest(sid, "", None, (), cluster=self.cluster)
+            known[sid] = guest if guest.known_as else replace(guest, known_as=row.name)
+        by_number = {str(guest.vmid): sid for sid, guest in known.items()}
+        return Guests(known.values())[by_number.get(str(key), str(key))]
 
     def runs_ceph(self) -> bool:
         """Return whether the nodes run Ceph, with or without its block. Raises SiteError if that is unknown."""

@@ -9,7 +9,7 @@ import pytest
 
 from pytest_pveha.base import extensions
 from pytest_pveha.base.errors import PvehaError, SiteError
-from pytest_pveha.hooks import events, fixtures
+from pytest_pveha.hooks import events, fixtures, host_fixture
 from pytest_pveha.hooks.asserts import Asserts
 from pytest_pveha.hooks.handle_names_and_hints import FirstGuesses
 from pytest_pveha.hooks.html_page import HtmlPage
@@ -146,6 +146,8 @@ def activate(config: pytest.Config, path: Path | None) -> None:
         ),
         "pveha-interruptions": interruptions,
     }
+    if inventory is not None and not host_fixture.has_named_hosts(config):
+        plugins["pveha-host"] = host_fixture
     if update is not None and pinned is not None:
         plugins["pveha-update"] = UpdateSession(config, progress, update, lambda: pinned.turns)
     for name, plugin in plugins.items():

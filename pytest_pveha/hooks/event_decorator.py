@@ -8,10 +8,11 @@ from typing import Any
 import pytest
 
 from pytest_pveha.faults.catalogue import Faults
+from pytest_pveha.hooks.commits import committing, read_back
 from pytest_pveha.run.current_run import open_run
 from pytest_pveha.run.recorded_outcome import Ending, finish
 from pytest_pveha.run.run import Run
-from pytest_pveha.run.selection.suite_test import suite_test
+from pytest_pveha.run.selection.suite_test import SuiteTest, suite_test
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.played_events import EVENT_ATTRIBUTE, Event, Happening, register_event
@@ -76,13 +77,26 @@ def _play_once(definition: Event, request: pytest.FixtureRequest, fixture_values
     """
     run = open_run(request.config)
     state = happening(request)
+    test = suite_test(request.node)
     assert state is not None
-    run.journal.name_event(state.id)
-    if not state.begun:
-        play(run, definition, state, fixture_values)
+    assert test is not None
+    if state.begun:
+        run.journal.name_event(state.id)
+    else:
+        with committing(run, state, _still_to_judge(test)):
+            run.journal.name_event(state.id)
+            play(run, definition, state, fixture_values)
     if isinstance(state.error, KeyboardInterrupt):
         raise state.error
+    read_back(run, state, test)
     return state.result
+
+
+def _still_to_judge(first: SuiteTest) -> list[SuiteTest]:
+    """Return the test, and the later ones that judge its event and aren't refused for a mistake."""
+    items = first.item.session.items
+    later = filter(None, map(suite_test, items[items.index(first.item) + 1 :]))
+    return [first, *(test for test in later if test.event == first.event and not test.typos)]
 
 
 def play(run: Run, definition: Event, state: Happening, fixture_values: dict[str, Any]) -> None:

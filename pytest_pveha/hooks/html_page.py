@@ -18,6 +18,9 @@ from pytest_pveha.results.report import junit
 from pytest_pveha.run.current_run import OPEN_RUN
 from pytest_pveha.terms import words
 
+NODE = "pveha.node"
+"""The property that names the nodes of a test."""
+
 
 class HtmlPage:
     """Hooks of pytest-html."""
@@ -62,14 +65,15 @@ class HtmlPage:
     def pytest_html_results_table_header(self, cells: list[str]) -> None:
         """Add our columns. pytest's own outcome stays, because the page's filters read it."""
         cells[:] = [str(cell).replace(">Result<", ">pytest<") for cell in cells]
-        cells[2:2] = ["<th>Result</th>", "<th>Measured</th>"]
+        cells[2:2] = ["<th>Node</th>", "<th>Result</th>", "<th>Measured</th>"]
 
     @pytest.hookimpl(optionalhook=True, tryfirst=True)
     def pytest_html_results_table_row(self, report: pytest.TestReport, cells: list[str]) -> None:
-        """Fill our two columns, and replace pytest's duration with that by the site's clock."""
+        """Fill our columns, and replace pytest's duration with that by the site's clock."""
         properties = {name: escape(str(value)) for name, value in getattr(report, "user_properties", ())}
         measured = "<br>".join(properties[name] for name in (junit.MEASURED, junit.NOTE) if name in properties)
-        cells[2:2] = [f"<td>{properties.get(junit.RESULT, '')}</td>", f"<td>{measured}</td>"]
+        texts = (properties.get(NODE, ""), properties.get(junit.RESULT, ""), measured)
+        cells[2:2] = [f"<td>{text}</td>" for text in texts]
         run = self._config.stash.get(OPEN_RUN, None)
         if run is None or report.when != "call":
             return

@@ -10,6 +10,7 @@ import pytest
 from pytest_pveha.base.errors import PreflightRefused, PvehaError, SiteError, UsageError
 from pytest_pveha.base.passes import one_pass
 from pytest_pveha.hooks.copy_groups import share_event
+from pytest_pveha.hooks.html_page import NODE
 from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
@@ -166,7 +167,8 @@ class Outcomes:
         return [test, *filter(self._runs, later)]
 
     def _show_beginning(self, run: Run, test: SuiteTest, planned_seconds: float) -> None:
-        target_name = target(test.id)
+        pinned_node = "" if test.footprint.node else test.pin.node
+        target_name = ", ".join(filter(None, [target(test.id), pinned_node]))
         title = f"{test.title} [{target_name}]" if target_name else test.title
         now = run.clock.now().mono / 1e9
         self._progress.begin(now, planned_seconds, title, only_looks=test.only_looks, test=test.id, event=test.event)
@@ -415,7 +417,7 @@ class Outcomes:
         self._judged.append(_result(run, test, verdict))
         if test.declared is not None:
             run.stage.note_verdict(verdict.verdict)
-        item.user_properties += properties(verdict, simulated=run.declared.simulated)
+        item.user_properties += _properties(run, test, verdict)
         if _is_bug(error):
             raise error
         if self._config.option.usepdb and isinstance(error, AssertionError | PvehaError):
@@ -477,7 +479,7 @@ class Outcomes:
         if did_harm:
             run.stage.note_verdict(verdict.verdict)
         self._progress.result(verdict)
-        test.item.user_properties += properties(verdict, simulated=run.declared.simulated)
+        test.item.user_properties += _properties(run, test, verdict)
         return message(verdict) if is_our_error else None
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
@@ -501,6 +503,18 @@ def _tests_after(test: SuiteTest) -> list[SuiteTest]:
 def _verdict_of(run: Run, test: str) -> JudgedTest | None:
     stored = run.verdict_of(test)
     return None if stored is None else read_test(stored)
+
+
+def _properties(run: Run, test: SuiteTest, verdict: JudgedTest) -> list[tuple[str, str]]:
+    """Return the test's properties for JUnit, with its nodes. Its id has only their role."""
+    values = properties(verdict, simulated=run.declared.simulated)
+    footprint = test.footprint
+    names = ", ".join(run.cast.of_test.get(test.id, ())) or footprint.node or test.pin.node
+    if not names and test.cuts_home:
+        names = ", ".join(target_nodes(footprint, (), run.found_by_test))
+    if names:
+        values.append((NODE, names))
+    return values
 
 
 def _result(run: Run, test: SuiteTest, verdict: JudgedTest) -> EarlierResult:

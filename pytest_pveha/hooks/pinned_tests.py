@@ -25,7 +25,15 @@ from pytest_pveha.run.planning.future_test_guests import homes_on
 from pytest_pveha.run.planning.live_facts import studied
 from pytest_pveha.run.planning.pace import read_pace
 from pytest_pveha.run.planning.permission_options import asked_permissions
-from pytest_pveha.run.planning.pins import Pins, by_node, hits_production, why_spared, with_test_guests, without_network
+from pytest_pveha.run.planning.pins import (
+    Pins,
+    by_node,
+    hits_production,
+    why_spared,
+    with_homes_last,
+    with_test_guests,
+    without_network,
+)
 from pytest_pveha.run.planning.planner import Planner, only_plans
 from pytest_pveha.run.planning.trials import with_trials, without_needless
 from pytest_pveha.run.planning.unseen_needs import left_out_by_trials, tried_without_loss, untried_hardware
@@ -153,6 +161,7 @@ class PinnedTests:
                         tests = by_node(tests, inventory.production) if reorder else tests
                         staying = [test for test in tests if test not in left_out]
                         pins = self._pinned(staying, site, facts, one_run=one_run)
+                        tests = with_homes_last(tests, inventory)
                         left_out |= pins.left_out
                         self._stage(pins)
                         self._note_tried_nodes(site, pins)

@@ -313,8 +313,9 @@ class SelectedTests:
         if self._pinned is None:
             return
         is_brief = bool(progress.width) and not progress.verbose
-        lines = self._pinned.staging.update or why_no_test_is_left(self._selection, self._request, is_brief=is_brief)
-        for line in lines:
+        nodes = self.given.inventory.model.nodes
+        reasons = why_no_test_is_left(self._selection, self._request, nodes, is_brief=is_brief)
+        for line in self._pinned.staging.update or reasons:
             progress.prose(line)
 
     def plan(self, session: pytest.Session, selected: list[SuiteTest]) -> Plan:

@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Iterator, Sequence, Set
+from collections.abc import Collection, Iterator, Sequence, Set
 from pathlib import Path
 from typing import Final
 
@@ -73,7 +73,7 @@ def files_left_out(files: Sequence[Path], here: Path) -> Iterator[str]:
         )
 
 
-def why_no_test_is_left(selection: Selection, request: Request, *, is_brief: bool) -> list[str]:
+def why_no_test_is_left(selection: Selection, request: Request, nodes: Collection[str], *, is_brief: bool) -> list[str]:
     """Return the lines that stand in for a report: a run that ends with pytest's exit code 5 has none."""
     lines = []
     for heading in _CANNOT_RUN:
@@ -87,10 +87,19 @@ def why_no_test_is_left(selection: Selection, request: Request, *, is_brief: boo
     counts["left out"] = len(selection.deselected)
     if reasons := ", ".join(f"{count} {word}" for word, count in counts.items() if count):
         lines.append(f"no test is left to run ({reasons}): nothing was broken, and nothing is proven")
+    if named := [node for node in nodes if node.lower() in _words(request.keyword)]:
+        lines.append(
+            f"-k can't select a node, because most tests get theirs only when they run. Write `--node {named[0]}` "
+            f"for `pveha run`, or `--pveha-node {named[0]}` for pytest."
+        )
     return lines
 
 
 def _may_be_meant(test_id: str, keyword: str) -> bool:
     """Return whether ``-k`` may have selected the test, if it applied to the site."""
-    words = set(re.findall(r"[^\s()]+", keyword.lower())) - {"and", "or"}
+    words = _words(keyword)
     return not words or "not" in words or any(word in test_id.lower() for word in words)
+
+
+def _words(keyword: str) -> set[str]:
+    return set(re.findall(r"[^\s()]+", keyword.lower())) - {"and", "or"}

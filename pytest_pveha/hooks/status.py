@@ -23,6 +23,7 @@ from pytest_pveha.run.run import Run
 from pytest_pveha.staging.moves.changes import Created, Moved, Silent, Stopped
 from pytest_pveha.staging.moves.held_settings import Held
 from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.words import GUEST
 
 _GUEST_IN_TEXT = re.compile(f"(?:test guest |guest |copy )?(?P<sid>{GUEST.pattern})")
@@ -126,7 +127,9 @@ class RunStatus:
         up = {guest.sid for guest in guests if answers.good_since(guest) is not None}
         down = {guest.sid for guest in guests if answers.silent(guest)}
         down.update(self._changed_production(Stopped, Silent))
-        unwatched = {guest.sid for guest in guests} - up - down
+        found = self.run.found_by_test.guests
+        running = {sid for sid in found if Placement.of(found[sid]).state == "running"} - self._ours.keys()
+        unwatched = running.union(guest.sid for guest in guests) - up - down
         return Production(len(up), len(down - up), len(unwatched))
 
     def _changed_production(self, *kinds: type) -> list[str]:

@@ -159,6 +159,7 @@ def _with_event(test: TestFacts, event: TestFacts | None) -> TestFacts:
         event=test.event,
         expects=[*event.expects, *test.expects],
         claims=test.claims,
+        commits=test.commits,
         claimed_at=event.played_at,
         claimed_until=event.played_at,
         audits=[*event.audits, *test.audits],
@@ -347,6 +348,8 @@ def _add_intact(test: TestFacts, data: LineData, mono: int) -> None:
             test.rings.append(data)
         case kinds.GuestNetworkLine():
             test.networks.append(data)
+        case kinds.CommitsLine():
+            test.commits.append(data)
         case kinds.BootLine():
             test.boots.append(data)
         case kinds.OfferLine():

@@ -250,6 +250,7 @@ class TestFacts:
     rings: list[kinds.RingLine] = field(default_factory=list)
     networks: list[kinds.GuestNetworkLine] = field(default_factory=list)
     """The guests' networks that a fault may have cut."""
+    commits: list[kinds.CommitsLine] = field(default_factory=list)
     boots: list[kinds.BootLine] = field(default_factory=list)
     offers: list[kinds.OfferLine] = field(default_factory=list)
     nic_loads: list[kinds.NicLoad] = field(default_factory=list)

@@ -63,6 +63,12 @@ SPARES_PRODUCTION: Final = _reason(
     "it would stop or freeze production guests (production: {mode})",
     "Run it before go-live, or have `production: all` granted and select it with --pveha-production all -k NAME",
 )
+CRASHES_ONLY_ONCE: Final = _reason(
+    "crashes-only-once",
+    "another test has the one power cut of {node} (production: once); the event `home_power_loss` would share it",
+    "Use that event in place of a power cut of its own, or run the test alone",
+)
+NO_HOME: Final = _reason("no-home", "{guest} runs on no node", "Start the guest, and run again")
 NO_TEST_GUESTS: Final = _reason(
     "no-test-guests",
     "production is spared, and the inventory has no test guests to crash in its place",

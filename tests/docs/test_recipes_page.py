@@ -34,3 +34,9 @@ def test_recipes_fail_where_they_should():
     together = FILES["shop.yml"].replace("preferred_node: pve2", "preferred_node: pve1")
     verdicts = played("test_reads.py", together, FILES["test_reads.py"].replace("< DAY", "< 60"))
     assert {name for name, words in verdicts.items() if words != {"accepted"}} == {"test_apart", "test_backup"}
+
+
+def test_the_readmes_tests_that_only_read_pass():
+    readme = (whole_run.ROOT / "README.md").read_text(encoding="utf-8")
+    reading = re.search(r"```python\n(.*?)@pytest.mark.destructive", readme, re.DOTALL)[1]
+    assert played("test_my_site.py", tests=reading) == {"test_node": {"accepted"}, "test_shop": {"accepted"}}

@@ -67,7 +67,7 @@ def run(options: argparse.Namespace) -> int:
 def _first_command(copy: str, consent: Consent | None) -> str:
     """Return the command that rehearses what the site's consent allows. The copy has the same consent."""
     if consent is None:
-        return f"pveha run {copy} --pveha-scope covering"
+        return f"pveha run {copy} --preset acceptance"
     if consent.purpose == NIGHT:
         return f"pveha run {copy} --pveha-scope {consent.scope or 'covering'}"
     if consent.purpose in OF_UPDATES:

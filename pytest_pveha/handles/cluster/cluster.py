@@ -7,8 +7,8 @@ from http import HTTPStatus
 from math import ceil
 from typing import Any, ClassVar, cast
 
-from pytest_pveha.base.clock import Deadline
-from pytest_pveha.base.errors import AuthRefused, ProtocolError
+from pytest_pveha.base.clock import Clock, Deadline
+from pytest_pveha.base.errors import AuthRefused, ProtocolError, UsageError
 from pytest_pveha.base.passes import in_parallel, once_per_pass
 from pytest_pveha.handles.cluster import access, migration_preconditions, schedules
 from pytest_pveha.handles.cluster.ha_config import Rules, avoids, rule_errors, rule_settings, settings_by_name
@@ -45,6 +45,7 @@ from pytest_pveha.handles.cluster.resources import (
 )
 from pytest_pveha.handles.cluster.tasks import BackupJob, RecentTask, RunningTask, parse_backup_job, parse_task, task_id
 from pytest_pveha.handles.guests import vm_counts
+from pytest_pveha.handles.guests.agent import Inside, inside
 from pytest_pveha.handles.guests.guest_devices import Hardware, hardware
 from pytest_pveha.handles.guests.vm_counts import Counts
 from pytest_pveha.handles.json_reply import JsonObject, an_object, of_type, once, some_rows
@@ -120,6 +121,8 @@ class Cluster:
         self._node_handles = tuple(nodes)
         self._resolved: dict[str, str] = {}
         self._groups_are_gone = False
+        self.find_guest: Callable[[str | int], Any] | None = None
+        """``Site.guest`` of the site that has this cluster."""
         self._last_parsed: dict[Callable[[Reply, str], Any], tuple[Reply, Any]] = {}
 
     def __repr__(self) -> str:
@@ -134,6 +137,24 @@ class Cluster:
     def nodes(self) -> ClusterNodes:
         """The inventory's nodes. It also works as in proxmoxer: ``cluster.nodes("pve1").status.get()``."""
         return ClusterNodes(self._node_handles, self.api)
+
+    @property
+    def clock(self) -> Clock:
+        return self._api.clock
+
+    def node(self, name: str) -> Node:
+        """Return the node with that name."""
+        return self.nodes[str(name)]
+
+    def guest(self, name: str | int) -> Any:
+        """Return the guest with that name, id or number, also one without HA."""
+        if self.find_guest is None:
+            raise UsageError("the cluster's guests can be asked only with an inventory")
+        return self.find_guest(name)
+
+    def inside(self, sid: str, node: str) -> Inside:
+        """Return how to run programs in that guest while it is on that node."""
+        return inside(sid, node, self._api, self.nodes)
 
     def get(self, path: str, /, **params: Any) -> Any:
         """Return the data of a GET, as ``pvesh get`` does: ``cluster.get("/cluster/resources", type="vm")``."""

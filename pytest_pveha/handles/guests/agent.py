@@ -19,8 +19,8 @@ from typing import Any, Final, Protocol
 from pytest_pveha.base.clock import SECOND, Deadline, Instant
 from pytest_pveha.base.errors import ProtocolError, Unreachable, UsageError
 from pytest_pveha.base.passes import awaiting_answers, once_per_plan
-from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.json_reply import an_object
+from pytest_pveha.handles.node_set import Nodes
 from pytest_pveha.handles.shell import into, quote
 from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.pve_api import PveApi, Reply, api_path

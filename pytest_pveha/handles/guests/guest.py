@@ -6,13 +6,17 @@ from functools import cached_property
 from types import MappingProxyType
 from typing import SupportsIndex, overload
 
+lazy from testinfra.host import Host as TestinfraHost
+
 from pytest_pveha.base.errors import SiteError, UsageError
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.cluster.resources import GuestRow
 from pytest_pveha.handles.guests.application import Client, Host, Page
+from pytest_pveha.handles.guests.guest_shell import run_line
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.node_set import Nodes as Nodes
 from pytest_pveha.terms.guest_id import GuestId
+lazy from pytest_pveha.handles.wire.testinfra_host import host_with
 
 _LOWEST_VMID = 100
 
@@ -91,6 +95,16 @@ class Guest:
     def name(self) -> str:
         """Return the guest's name in Proxmox VE."""
         return self._listed.name
+
+    @property
+    def host(self) -> TestinfraHost:
+        """Return a new testinfra host in the guest, for reading. Its commands raise SiteError without a way in."""
+        cluster = self._cluster
+
+        def run(line: str) -> tuple[int, str, str]:
+            return run_line(cluster.inside(self.sid, self._listed.node), line, cluster.clock)
+
+        return host_with(run, "guest", self.sid, simulated=cluster.clock.simulated)
 
     @property
     def vmid(self) -> int:

@@ -214,6 +214,10 @@ class PveApi:
         return self._write_once("DELETE", path, params, deadline, at)
 
     @property
+    def clock(self) -> Clock:
+        return self._clock
+
+    @property
     def user(self) -> str:
         """The token's id, ``USER@REALM!TOKEN``, as tasks show who started them."""
         return repr(self._token)

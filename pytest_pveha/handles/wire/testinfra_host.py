@@ -1,11 +1,11 @@
-"""A testinfra host (``host.service``, ``host.file``, ``host.package`` …) that uses our SSH connection.
+"""A testinfra host (``host.service``, ``host.file``, ``host.package`` …) on our own connections.
 
 testinfra's own SSH backends accept unknown host keys, have no deadline for a command, hang on 4 MB of stderr and may
 run a command twice. This one never repeats a command that was sent: testinfra doesn't say which of its commands only
 read, and ``host.run`` takes any.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, NoReturn
 
 from testinfra.backend.base import BaseBackend, CommandResult
@@ -13,32 +13,31 @@ from testinfra.host import Host
 
 from pytest_pveha.base.clock import Clock
 from pytest_pveha.base.errors import ProtocolError
-from pytest_pveha.handles.wire import redaction, transcript
+from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.ssh import Ssh, quote
+from pytest_pveha.handles.wire.transcript_secrets import safe_line
 
 _NOT_FOUND = 127
 """The shell's exit status for a command that is not there (POSIX.1-2024, Shell Command Language, 2.8.2)."""
 
-_PLAYED = "docs/reference/simulator.md says what simulated nodes can be asked"
+_PLAYED = "docs/reference/simulator.md says what simulated nodes and guests can be asked"
+
+RunLine = Callable[[str], tuple[int, str | bytes, str | bytes]]
+"""Runs a shell line once, and returns its status, output and errors. Raises SiteError if it has no such result."""
 
 
 class _Backend(BaseBackend):  # type: ignore[misc]
     NAME = "pveha"
 
-    def __init__(self, ssh: Ssh, clock: Clock, per_command: float) -> None:
-        super().__init__(ssh.target.name)
-        self._ssh = ssh
-        self._clock = clock
-        self._per_command = per_command
+    def __init__(self, name: str, run_line: RunLine) -> None:
+        super().__init__(name)
+        self._run_line = run_line
 
     def run(self, command: str, *args: str, **kwargs: Any) -> CommandResult:
         """Run the command once; Unreachable, AuthRefused or ProtocolError where that failed."""
         line = self.get_command(command, *args)
-        # people write for root's login shell; --norc, because bash would print a greeting of ~/.bashrc again
-        under_bash = quote("bash", "--norc", "-c", line)
-        with transcript.private(line):  # a test may read any file
-            done = self._ssh.run(under_bash, deadline=self._clock.deadline(self._per_command), acts=True)
-        return self.result(done.exit_status, self.encode(line), done.stdout, done.stderr)
+        status, output, errors = self._run_line(line)
+        return self.result(status, self.encode(line), output, errors)
 
     def get_encoding(self) -> str:
         """Return what a PVE node speaks; testinfra would start a Python there to find out."""
@@ -51,12 +50,13 @@ class _Host(Host):  # type: ignore[misc]
     Here an AssertionError means that the cluster failed, and a failed command says nothing about that.
     """
 
-    def __init__(self, backend: _Backend, *, simulated: bool) -> None:
+    def __init__(self, backend: _Backend, kind: str, *, simulated: bool) -> None:
         super().__init__(backend)
+        self._kind = kind
         self._simulated = simulated
 
     def run(self, command: str, *args: str, **kwargs: Any) -> CommandResult:
-        """See testinfra. On a simulated node, a command that isn't played is an error, not an answer."""
+        """See testinfra. In a simulation, a command that isn't played is an error, not an answer."""
         done = super().run(command, *args, **kwargs)
         if self._simulated and done.rc == _NOT_FOUND:
             self._not_played(done.stderr)
@@ -66,11 +66,11 @@ class _Host(Host):  # type: ignore[misc]
         """See testinfra. Raises ProtocolError for any other exit status."""
         done = self.run(command, *args, **kwargs)
         if done.rc not in expected:
-            said = " ".join(redaction.scrub(done.stderr.strip() or done.stdout.strip()).split())[:200]
-            line = redaction.scrub(done.command.decode())
-            hint = f" (on a simulated node; {_PLAYED})" if self._simulated else ""
+            said = safe_line(" ".join((done.stderr.strip() or done.stdout).split()))[:200]
+            line = safe_line(done.command.decode())
+            hint = f" (on a simulated {self._kind}; {_PLAYED})" if self._simulated else ""
             output = said or "it said nothing"
-            raise ProtocolError(f"node {self._name}: `{line}` ended with status {done.rc}: {output}{hint}")
+            raise ProtocolError(f"{self._name}: `{line}` ended with status {done.rc}: {output}{hint}")
         return done
 
     def check_output(self, command: str, *args: str, **kwargs: Any) -> str:
@@ -79,7 +79,7 @@ class _Host(Host):  # type: ignore[misc]
         return said.rstrip("\r\n")
 
     def find_command(self, command: str, extrapaths: Iterable[str] = ("/sbin", "/usr/sbin")) -> str:
-        """See testinfra. Raises ProtocolError if a simulated node doesn't play the command: a real one may have it."""
+        """See testinfra. Raises ProtocolError if a simulation doesn't play the command, which may really exist."""
         try:
             path: str = super().find_command(command, extrapaths)
         except ValueError:
@@ -90,20 +90,33 @@ class _Host(Host):  # type: ignore[misc]
 
     @property
     def _name(self) -> str:
-        return str(self.backend.get_hostname())
+        return f"{self._kind} {self.backend.get_hostname()}"
 
     def _not_played(self, said: str) -> NoReturn:
         raise ProtocolError(
-            f"node {self._name} is simulated, and this command is not played there: {said.strip()}. {_PLAYED}"
+            f"{self._name} is simulated, and this command is not played there: {safe_line(said.strip())}. {_PLAYED}"
         )
 
 
 def host_over(ssh: Ssh, clock: Clock, per_command: float) -> Host:
     """Return a testinfra host on that connection; each of its commands may take ``per_command`` seconds."""
-    backend = _Backend(ssh, clock, per_command)
-    host = _Host(backend, simulated=clock.simulated)
+
+    def run_line(line: str) -> tuple[int, bytes, bytes]:
+        # people write for root's login shell; --norc, because bash would print a greeting of ~/.bashrc again
+        under_bash = quote("bash", "--norc", "-c", line)
+        with transcript.private(line):  # a test may read any file
+            done = ssh.run(under_bash, deadline=clock.deadline(per_command), acts=True)
+        return done.exit_status, done.stdout, done.stderr
+
+    return host_with(run_line, "node", ssh.target.name, simulated=clock.simulated)
+
+
+def host_with(run_line: RunLine, kind: str, name: str, *, simulated: bool) -> Host:
+    """Return a testinfra host for the ``node`` or ``guest`` with that name."""
+    backend = _Backend(name, run_line)
+    host = _Host(backend, kind, simulated=simulated)
     backend.set_host(host)
     return host
 
 
-__all__ = ["host_over"]
+__all__ = ["host_over", "host_with"]

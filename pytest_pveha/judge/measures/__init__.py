@@ -8,6 +8,7 @@ import what ``judge`` may.
 from typing import TYPE_CHECKING
 
 from pytest_pveha.judge.measures.ceph import *
+from pytest_pveha.judge.measures.commits import *
 from pytest_pveha.judge.measures.downtimes import *
 from pytest_pveha.judge.measures.durations import *
 from pytest_pveha.judge.measures.guest_places import *

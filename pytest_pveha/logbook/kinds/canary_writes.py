@@ -1,4 +1,4 @@
-"""Lines about the numbered writes in a canary."""
+"""Lines about the numbered writes in a canary, or in a guest's database."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -91,6 +91,27 @@ class LedgerCheck(LedgerAnswer):
     kept_of: str | None = None
     kept_ack: int | None = None
     copy: Omitted[str] = ""
+
+
+@model
+class CommitsLine(LineData):
+    """How many ``confirmed`` writes a guest's database has ``lost``; null if they couldn't be read back."""
+
+    KIND = "commits"
+
+    guest: str = ""
+    confirmed: int = 0
+    unknown: int = 0
+    """Writes that may have been committed or not."""
+    last: int = 0
+    """When the last confirmed write ended."""
+    lost: int | None = None
+    first_lost: int | None = None
+    trouble: str = ""
+
+    @property
+    def is_sound(self) -> bool:
+        return bool(self.guest) and 0 <= (self.lost or 0) <= self.confirmed
 
 
 _LEDGER_EVENTS: Final[Mapping[str, type[LedgerLine]]] = {

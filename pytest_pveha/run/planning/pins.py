@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache, cached_property
-from itertools import groupby
+from itertools import chain, groupby
 from typing import NamedTuple
 
 from pytest_pveha.faults.guest import BridgeDown, GuestMoved
@@ -17,15 +17,16 @@ from pytest_pveha.results.history import plain
 from pytest_pveha.run.evacuations import DOWNTIME_NOT_GRANTED, NOT_GRANTED, STOPS_NOT_GRANTED, Evacuations
 from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.read_only import visited
-from pytest_pveha.run.selection.covering import EVENT, takes_every_node
-from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
+from pytest_pveha.run.selection.covering import EVENT, HOME_EVENT, takes_every_node
+from pytest_pveha.run.selection.suite_test import Pin, SuiteTest, event_of
 from pytest_pveha.scenario.footprint import Risk, StorageLoss
 from pytest_pveha.scenario.roles import LED, Fit, Fits, place_of
 from pytest_pveha.staging.provision.layout import OwnGuest, lay_out, with_writer_elsewhere
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.production import crashes_once
+from pytest_pveha.terms.production import crashes_once, never_crashes
 
 
 def with_test_guests(inventory: InventoryFile, only: str | None = None) -> tuple[InventoryFile, tuple[OwnGuest, ...]]:
@@ -77,6 +78,8 @@ def hits_production(test: SuiteTest, inventory: InventoryFile) -> bool:
     An emptied node protects production only if the test hits one node, and that node is known beforehand.
     """
     footprint = test.footprint
+    if _has_crash_of_home(test, inventory):
+        return False
     if footprint.site_reset or footprint.storage_loss is StorageLoss.ALL_PATHS:
         return True
     if footprint.storage_loss is StorageLoss.ALL_PATHS_OF_ONE_NODE or _only_migrates_live(test):
@@ -94,6 +97,12 @@ def why_spared(test: SuiteTest, inventory: InventoryFile) -> Finding:
     finding = left_out.SPARES_PRODUCTION(mode=inventory.production)
     if not is_own(test.id):
         return finding
+    if test.cuts_home and test.footprint.guest not in inventory.own_ids and never_crashes(inventory.production):
+        return replace(
+            finding,
+            headline="it crashes its guest's node, so it needs `--production once` (now production: spare)",
+            remedy="Add `--production once` to `pveha plan --consent` and to `pveha run`",
+        )
     kinds = test.footprint.kinds
     harm = "it would stop or freeze production guests"
     if kinds == {GuestMoved.kind}:
@@ -106,6 +115,22 @@ def why_spared(test: SuiteTest, inventory: InventoryFile) -> Finding:
     )
     headline = f"{harm}, so it needs `--production all` (now production: {inventory.production})"
     return replace(finding, headline=headline, remedy=remedy)
+
+
+def _has_crash_of_home(test: SuiteTest, inventory: InventoryFile) -> bool:
+    """Return whether the test may have the one power loss of its guest's node. An update or a campaign has none."""
+    if not crashes_once(inventory.production) or inventory.updating or plain(test.id) != test.id:
+        return False
+    return test.cuts_home and test.footprint.guest not in inventory.own_ids
+
+
+def with_homes_last(tests: Sequence[SuiteTest], inventory: InventoryFile) -> list[SuiteTest]:
+    """Return the pinned tests with those that crash their guest's node last, or behind the event that they share."""
+    of_homes = [test for test in tests if _has_crash_of_home(test, inventory)]
+    if not of_homes:
+        return list(tests)
+    others = [test for test in tests if test not in of_homes]
+    return list(chain.from_iterable(grouped([*others, *of_homes], event_of).values()))
 
 
 def _only_migrates_live(test: SuiteTest) -> bool:
@@ -225,9 +250,10 @@ class Pins:
 
     def give(self, tests: Sequence[SuiteTest]) -> None:
         """Choose the node of each test that hits one, and store it in its ``pin``. The tests are in the run's order."""
+        of_homes = [test for test in tests if _has_crash_of_home(test, self.known.inventory)]
         events: dict[str, list[SuiteTest]] = {}
         for test in tests:
-            if test.footprint.hits_a_node:
+            if test.footprint.hits_a_node and test not in of_homes:
                 test.pin = Pin(emptied=not _crashes_once(test, self.known.inventory.production))
                 events.setdefault(test.event or test.id, []).append(test)
         nodes = list(self.known.inventory.model.nodes)
@@ -249,11 +275,41 @@ class Pins:
             pin = self._pin(judging, fits_by_event[name].__getitem__, misfits)
             for test in judging:
                 test.pin = pin
+        if of_homes:
+            self._pin_to_homes(of_homes, fits_by_first_test)
         # say for the nodes that this run doesn't empty whether a later run can
         if self.emptied or self.too_costly or any(test.pin.refused for test in tests):
             self._note_later_turns(
                 node for node in nodes if any(fit[node] is not Fit.BARRED for fit in fits_by_event.values())
             )
+
+    def _pin_to_homes(self, tests: Sequence[SuiteTest], others: Mapping[SuiteTest, Mapping[str, Fit]]) -> None:
+        """Pin each test to its guest's node. If another test crashes that node, it shares its event or is left out.
+
+        Args:
+            others: the first test of each event that has its node already, with how well each node suits it.
+        """
+        crashing: dict[str, SuiteTest] = {}
+        for other, fit in others.items():
+            pin = other.pin
+            if pin.node and not (pin.emptied or pin.refused) and fit[pin.node] <= Fit.PARTLY:
+                crashing[pin.node] = other
+        for test in sorted(tests, key=lambda test: HOME_EVENT not in test.fixtures):  # those that can share come first
+            test.pin = Pin()
+            guest = self.known.scene.guest(test.footprint.guest)
+            if guest is None or not guest.node:
+                self._leave_out([test], left_out.NO_HOME(guest=test.footprint.guest))
+                continue
+            node = guest.node
+            first = crashing.setdefault(node, test)
+            if first is test:
+                test.pin = Pin(node, refused=(self.too_costly[node],) if node in self.too_costly else ())
+                if not test.pin.refused:
+                    self._nodes_of_test.setdefault(EVENT, set()).add(node)
+            elif first.event and (HOME_EVENT in test.fixtures or test.event == first.event):
+                test.pin = replace(first.pin, event=first.event)
+            else:
+                self._leave_out([test], left_out.CRASHES_ONLY_ONCE(node=node))
 
     def why_master_stays(self) -> str | None:
         """Return why the consent forbids stopping the master's CRM. A new consent would add a missing grant."""

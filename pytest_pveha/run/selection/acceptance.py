@@ -19,7 +19,7 @@ from pytest_pveha.faults.crash import MUX
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.run.selection import preset
 from pytest_pveha.run.selection.cancellations import restore_required
-from pytest_pveha.run.selection.covering import EVENT, WATCHDOG
+from pytest_pveha.run.selection.covering import EVENT, HOME_EVENT, WATCHDOG
 from pytest_pveha.run.selection.preset import Preset, Restores
 from pytest_pveha.run.selection.result import Reasons
 from pytest_pveha.run.selection.suite_files import is_built_in
@@ -131,7 +131,9 @@ def own_name(test: SuiteTest) -> str:
 def with_own_faults(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
     """Return the site's own tests that add a fault to the run."""
     built_in_events = {test.event for test in tests if test.event and not is_own(test)}
-    return [test for test in tests if test.declared is not None and is_own(test) and test.event not in built_in_events]
+    own = [test for test in tests if test.declared is not None and is_own(test)]
+    # whether such a test can share one of our power losses depends on the run
+    return [test for test in own if test.event not in built_in_events or HOME_EVENT in test.fixtures]
 
 
 def only_due(tests: Sequence[SuiteTest], due: Collection[str], nodes: Collection[str]) -> list[SuiteTest]:
@@ -140,7 +142,9 @@ def only_due(tests: Sequence[SuiteTest], due: Collection[str], nodes: Collection
     Readiness tests stay too, and so do tests that judge a kept event. Sets ``due_nodes`` of the kept tests, so that
     only ``nodes`` get their roles.
     """
-    kept_events = {event_of(test) for test in tests if test.id in due or test.only_looks}
+    # these share a power loss only by the present choice of nodes, which is made again
+    of_homes = {test for test in tests if HOME_EVENT in test.fixtures}
+    kept_events = {event_of(test) for test in tests if (test.id in due or test.only_looks) and test not in of_homes}
     power_losses = _power_losses(tests)
     for power_loss in power_losses:  # the CRM master's comes first
         if len(kept_events.intersection(power_losses)) < len(nodes):
@@ -151,7 +155,7 @@ def only_due(tests: Sequence[SuiteTest], due: Collection[str], nodes: Collection
     for reset in resets:
         if len(kept_events.intersection(map(event_of, resets))) < len(nodes):
             kept_events.add(event_of(reset))
-    kept = [test for test in tests if event_of(test) in kept_events]
+    kept = [test for test in tests if (test.id in due if test in of_homes else event_of(test) in kept_events)]
     for test in kept:
         if test.role and test.footprint.hits_a_node:
             test.due_nodes = frozenset(nodes)

@@ -18,7 +18,8 @@ def granted(test: SuiteTest, inventory: InventoryFile, *, on_any_target: bool = 
         return False
     if not all(grants(inventory, fault=family) for family in footprint.families):
         return False
-    named = filter(None, (footprint.node, footprint.guest, footprint.storage))
+    only_names_its_node = footprint.guest and footprint.hits_a_node and test.cuts_home
+    named = filter(None, (footprint.node, "" if only_names_its_node else footprint.guest, footprint.storage))
     return on_any_target or all(grants(inventory, target=name) for name in named)
 
 

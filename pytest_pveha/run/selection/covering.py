@@ -15,6 +15,9 @@ from pytest_pveha.terms.watchdogs import WATCHDOG_TEST
 EVENT = "power_loss"
 """The event that hits the nodes that no other test takes the power from."""
 
+HOME_EVENT = "home_power_loss"
+"""The same event on the node of a test's guest."""
+
 WATCHDOG = WATCHDOG_TEST
 """Where production is out of the way, it runs on every node."""
 

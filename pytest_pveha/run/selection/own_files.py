@@ -36,6 +36,8 @@ def is_for_us(file: Path, folder: Path) -> bool:
         return True
     try:
         fixtures = _our_fixtures()
+        if file.parent == folder and b"testinfra" not in source:  # other files with ``host`` are for other machines
+            fixtures = fixtures | {"host"}
         for parent in reversed(file.relative_to(folder).parents):
             fixtures = _after_conftest(folder / parent / "conftest.py", fixtures)
         module = ast.parse(source)

@@ -12,6 +12,7 @@ import pytest
 
 from pytest_pveha.base.errors import UsageError
 from pytest_pveha.faults.guest import GuestMoved
+from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.process import ServiceRestarted, ServiceStopped
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.run.selection.needs import (
@@ -78,6 +79,8 @@ class Pin:
     """The number of nodes to which the guests go."""
     all_at_home: bool = False
     """Whether production returns to the emptied node before this test, which hits no node."""
+    event: str = ""
+    """Another test's event, which this one judges in place of its own: its node may lose power only once."""
 
 
 def _parameters(item: pytest.Item, inventory: InventoryFile) -> dict[str, Any]:
@@ -161,6 +164,7 @@ class SuiteTest:
         found = mistakes_in(function, self._inventory, fixtures, None if self.wrong_mark else self._marked)
         named = NamedGuests(function, self._inventory, fixtures, self.params)
         likely = [*found.likely, *named.spared_targets(), *named.undecidable_claims()]
+        likely += named.unwritten(has_commits=self.item.get_closest_marker("commits") is not None)
         return Mistakes([*self._unknown_fixtures(fixtures), *found.certain], likely)
 
     @property
@@ -173,10 +177,30 @@ class SuiteTest:
         """What is wrong in the test's marks; None if we can read them. Most other properties raise that error."""
         try:
             self._check_scenario()
+            _ = self.commits
             _ = self.not_applicable or self.declared
         except pytest.UsageError as error:
             return str(error)
         return None
+
+    @cached_property
+    def commits(self) -> tuple[str, str] | None:
+        """The commands of its mark ``commits`` that write and read; None without that mark.
+
+        Raises:
+            pytest.UsageError: the mark is wrong.
+        """
+        mark = self.item.get_closest_marker("commits")
+        if mark is None:
+            return None
+        if "home_power_loss" not in self.fixtures:
+            raise pytest.UsageError(f"{self.id}: the mark commits needs the fixture home_power_loss")
+        match mark.kwargs:
+            case {"write": str(write), "read": str(read), **others} if "{number}" in write and not others:
+                return write, read
+        raise pytest.UsageError(
+            f"{self.id}: the mark commits takes two shell commands: write=, with {{number}} in it, and read="
+        )
 
     def _unknown_fixtures(self, found: Collection[str]) -> Iterator[str]:
         """Name each fixture that doesn't exist. pytest would do so only after the test's node was emptied."""
@@ -240,6 +264,15 @@ class SuiteTest:
             return footprint
         named = {"guest": migration.guest} if migration.guest else {}
         return replace(footprint, only_migrates=True, targets={**footprint.targets, **named})
+
+    @property
+    def cuts_home(self) -> bool:
+        """Whether its only fault is one power cut of its guest's node."""
+        marked = self._marked
+        if marked is None or "home" not in self.fixtures or self.footprint.targets.keys() != {"guest"}:
+            return False
+        goes_further = marked.may or marked.combined or marked.site_reset or self._losses > 1
+        return marked.breaks == (PowerCut.kind,) and marked.in_a_row == 1 and not goes_further
 
     @property
     def has_no_limit(self) -> bool:
@@ -343,9 +376,17 @@ class SuiteTest:
         names = (name for mark in self.item.iter_markers("repeats") for name in mark.args)
         return frozenset(str(name).replace("{victim}", victim) for name in names)
 
-    @cached_property
+    @property
     def event(self) -> str | None:
         """The id of the event that the test judges; None if it judges none."""
+        return self.pin.event or self._own_event
+
+    @event.setter
+    def event(self, event: str) -> None:
+        self._own_event = event
+
+    @cached_property
+    def _own_event(self) -> str | None:
         kind = self._kind_of_event
         return kind.id_for(self.params, "".join(_STEP.findall(self.id))) if kind else None
 

@@ -66,6 +66,7 @@ class CertainCode:
     ) -> None:
         """Collect the test's names, and note what each argument stands for if it is a fixture of ours."""
         self._definition = definition
+        self._fixtures = fixtures
         self._own_code = [function, *(fixture for fixture in fixtures.values() if not is_ours(fixture))]
         code = function.__code__
         self._assignments = Counter[str]()
@@ -149,7 +150,8 @@ class CertainCode:
         if isinstance(node, ast.Attribute) and not self.may_be_set(node.attr):
             return _attribute_of(self.meaning(node.value), node.attr)
         if isinstance(node, ast.Call) and isinstance(called := self.meaning(node.func), Function):
-            return _result_of(called.function)
+            # the cluster's module can't name the class of guests, which imports it
+            return Instance(Guest) if called.function is Cluster.guest else _result_of(called.function)
         if isinstance(node, ast.Subscript) and self.literal(node.slice) is not None:
             return _member_of(self.meaning(node.value))
         return None
@@ -195,6 +197,11 @@ class CertainCode:
     def is_argument(self, name: str) -> bool:
         """Return whether the name is an argument of the test, and keeps its value."""
         return name in self._arguments and not self._assignments[name]
+
+    def is_our_fixture(self, name: str) -> bool:
+        """Return whether the name is one of our fixtures. We only pass testinfra's on, under another name."""
+        function = self._fixtures.get(name)
+        return function is not None and is_ours(function) and function.__name__ == name
 
     def is_undefined(self, name: str) -> bool:
         """Return whether using the name raises NameError."""

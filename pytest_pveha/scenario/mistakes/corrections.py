@@ -71,13 +71,14 @@ _READING_CLUSTERS: Final = {
     **dict.fromkeys(("vms", "containers", "resources"), "cluster.guests()"),
     **dict.fromkeys(("master", "ha", "ha_status"), "cluster.manager()"),
     **dict.fromkeys(("name", "status"), 'cluster.get("/cluster/status")'),
-    "node": 'cluster.nodes["NAME"]',
-    **dict.fromkeys(("guest", "vm"), 'guests["vm:ID"]'),
+    **dict.fromkeys(("vm", "container"), 'cluster.guest("NAME")'),
     "storages": 'cluster.get("/cluster/resources", type="storage")',
 }
 _READING_GUESTS: Final = {
     **dict.fromkeys(("status", "state", "running"), "guest.is_running"),
-    **dict.fromkeys(("home", "host", "location"), "guest.node"),
+    **{name: f"guest.host.{name}" for name in (*_TESTINFRA, "check_output", "file", "package", "run", "service")},
+    **dict.fromkeys(("exec", "execute", "exec_command", "sh", "shell"), 'guest.host.run("uptime")'),
+    **dict.fromkeys(("home", "location"), "guest.node"),
     "id": "guest.sid",
     "config": "cluster.nodes(guest.node).qemu(guest.vmid).config.get()",
 }

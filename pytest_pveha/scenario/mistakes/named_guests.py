@@ -19,6 +19,7 @@ from pytest_pveha.terms.signatures import signature
 
 _OUTAGES: Final = ("downtime", "recovery_time")
 """The measures that a guest's probes time."""
+_RECIPES: Final = "docs/how-to/test-your-application.md"
 
 
 class LiveMigration(NamedTuple):
@@ -97,13 +98,33 @@ class NamedGuests:
                 yield from self._spared(guests)
             yield from self._probed_too_seldom(guests, claim)
 
+    def unwritten(self, *, has_commits: bool) -> Iterator[str]:
+        """Yield a sentence for each claim about writes that nothing makes, and for commits that no claim judges."""
+        claims_commits = False
+        for measure in self._parts:
+            called = self._code.meaning(measure.func) if isinstance(measure, ast.Call) else None
+            if not isinstance(measure, ast.Call) or not isinstance(called, Function) or not measure.args:
+                continue
+            name = called.function.__name__
+            claims_commits |= name == "lost_commits"
+            guests = self._guests(measure.args[0])
+            if name == "lost_writes" and len(guests) == 1 and not guests[0].canary:
+                yield (
+                    f"{guests[0].id} is no canary, so `lost_writes` measures nothing. For a database, use "
+                    f"`lost_commits`, as in {_RECIPES}"
+                )
+        if claims_commits and not has_commits:
+            yield f"`lost_commits` measures nothing without the mark commits; see {_RECIPES}"
+        if has_commits and self._parts and not claims_commits:
+            yield "no claim judges the commits. Add `run.claim(lost_commits(guest), none=True)`"
+
     def _spared(self, guests: list[Guest]) -> Iterator[str]:
         """Yield a sentence if these guests can't recover, because they leave the victim before its fault."""
         production = self._inventory.production
         if guests and never_crashes(production) and "victim" in self._fixtures:
             yield (
                 f"with production: {production}, a fault on `victim` never hits {some([guest.id for guest in guests])}"
-                ", so there is no recovery to time. That needs `--production all`, and a fault on the guest's own node"
+                ", so there is no recovery to time. That needs `--production once`, and the event `home_power_loss`"
             )
 
     def _probed_too_seldom(self, guests: list[Guest], claim: ast.Call) -> Iterator[str]:
@@ -152,6 +173,8 @@ class NamedGuests:
             node = node.slice
             if self._value(node) in range(len(self._inventory.tested)):  # a position, and no VMID
                 return []
+        if isinstance(node, ast.Call) and self._code.method(node) == "cluster.guest" and node.args:
+            node = node.args[0]
         key = self._value(node)
         try:
             sid = id_in_inventory(key, [GUEST], self._inventory) if isinstance(key, str | int) else None

@@ -127,6 +127,17 @@ def _remarks(
                 yield Remark(call, mark, is_certain=call in always_run)
 
     yield from mistimed(definition, code)
+    if whose := _meant_by_host(definition, code):
+        advice = f"`host` belongs to the fixture `node`, and not to `{whose}`. Write `{whose}.host`"
+        yield Remark(definition, advice, is_certain=True)
+
+
+def _meant_by_host(definition: ast.FunctionDef, code: CertainCode) -> str | None:
+    """Return the guest or node beside our fixture ``host``, in a test that doesn't ask for ``node``."""
+    arguments = [argument.arg for argument in definition.args.args]
+    if "host" not in arguments or "node" in arguments or not code.is_our_fixture("host"):
+        return None
+    return next((name for name in arguments if name in ("guest", "victim", "home")), None)
 
 
 def _faults_injected_by(node: ast.AST, code: CertainCode) -> Iterator[ast.Call]:
@@ -226,6 +237,11 @@ class _Proofreader:
             arguments = parameters.bind(*call.args, **keywords).arguments
         except TypeError as error:
             yield f"{name}(): {error}. It takes `{name}{parameters}`"
+            return
+        if self._code.method(call) == "cluster.node":
+            node = self._code.literal(arguments["name"])
+            if node is not None and node not in self._inventory.model.nodes:
+                yield not_in_inventory(str(node), "node", list(self._inventory.model.nodes))
             return
         for parameter, argument in arguments.items():
             try:

@@ -13,7 +13,7 @@ from typing import Final
 from uuid import NAMESPACE_OID, uuid5
 
 from pytest_pveha.base.clock import SECOND
-from pytest_pveha.sim.world import frames, guest_programs
+from pytest_pveha.sim.world import frames, guest_programs, guest_shell
 from pytest_pveha.sim.world.model import Guest, GuestProcess
 lazy from pytest_pveha.sim.world.core import Core
 lazy from pytest_pveha.sim.world.storages import Stall, Storages
@@ -99,6 +99,7 @@ class Canaries:
         self._world = world
         self._storages = storages
         self._senders = senders
+        self._shells = guest_shell.GuestShells(world, storages)
         self._disks: dict[int, CanaryFolder] = {}
         self._results: dict[tuple[int, int], tuple[int, str, str]] = {}
         self._pid = 700
@@ -113,6 +114,8 @@ class Canaries:
 
     def ended(self, guest: Guest, process: GuestProcess, *, clean: bool) -> None:
         """End the programs in that process of the guest."""
+        if not clean:
+            self._shells.crashed(guest)
         for writer in self._writers(guest):
             if writer.process is process and writer.ended is None:
                 self._grow(guest)
@@ -138,6 +141,8 @@ class Canaries:
         if list(words[:2]) == ["perl", "-"] and given.startswith(frames.MARK):
             return self._senders.run(guest, process, words[2:])
         if words and words[0] in guest_programs.installed(self._world, guest):
+            if words[0] == "/bin/sh" and guest_shell.MARK in words[-1]:
+                return self._shells.run(guest, words[-1])
             return guest_programs.run(self._world, guest, words)
         return 127, "", f'lxc-attach: No such file or directory - Failed to exec "{words[0] if words else ""}"\n'
 

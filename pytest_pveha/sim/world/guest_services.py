@@ -20,7 +20,7 @@ CRASH_CYCLE: Final = 10.0
 LOOPBACK: Final = "127.0.0.1"
 SESSION: Final = "session-3.scope"
 
-_NOT_AT_BOOT: Final = ("by hand", "on demand", "in a session")
+NOT_AT_BOOT: Final = ("by hand", "on demand", "in a session")
 _IN_A_SESSION: Final = ("in a session", "by cron")
 """Some systems give each job of cron a session."""
 
@@ -210,7 +210,7 @@ def _has_reached(world: Core, process: GuestProcess, share: float) -> bool:
 
 
 def was_started(process: GuestProcess, service: GuestServiceSpec) -> bool:
-    return process.is_from_before or service.starts not in ("fails", *_NOT_AT_BOOT)
+    return process.is_from_before or service.starts not in ("fails", *NOT_AT_BOOT)
 
 
 def _is_ready(world: Core, guest: Guest, service: GuestServiceSpec) -> bool:

@@ -49,6 +49,52 @@ def test_a_test_without_a_mark_only_reads(here):
     assert kinds_of_lines(here).isdisjoint({"change", "fault.plan"})
 
 
+HOSTS = """
+def test_node(host, node, cluster):
+    assert host.check_output("hostname") == cluster.node(node.name).name
+
+def test_vm(guests):
+    assert guests["vm:101"].host.service("nginx").is_running
+
+def test_container(cluster):
+    assert cluster.guest(301).host.socket("tcp://80").is_listening
+
+def test_closed_port(cluster):
+    assert cluster.guest(cluster.guest("vm:101").name).host.socket("tcp://81").is_listening
+
+def test_no_agent(cluster):
+    assert cluster.guest("printer").host.service("nginx").is_running
+
+def test_no_agent_negated(cluster):
+    assert not cluster.guest("printer").host.file("/etc/passwd").exists
+
+def test_not_simulated(guests):
+    assert guests["vm:101"].host.run("PGPASSWORD=hunter2 pg_dump").failed
+"""
+
+
+def test_nodes_and_guests_have_a_host(here):
+    (here.folder / "test_ours.py").write_text(HOSTS)
+    without_ha = [{"id": "vm:300", "name": "printer", "ha": False, "agent": False}, {"id": "ct:301", "ha": False}]
+    inventory = here.inventory(SPARE, guests=without_ha)
+    outcome = whole_run.outcome_of(here.type("run", str(inventory), "test_ours.py"), here)
+    verdicts = {test["id"].partition("::test_")[2]: test["verdict"] for test in outcome.verdict["tests"]}
+    assert verdicts == {
+        **dict.fromkeys(("node[pve1]", "node[pve2]", "node[pve3]", "vm", "container"), "accepted"),
+        "closed_port": "rejected",
+        **dict.fromkeys(("no_agent", "no_agent_negated", "not_simulated"), "inconclusive"),
+    }, outcome.output
+    assert outcome.junit["test_node[pve2]"].find("*/property[@name='pveha.node']").get("value") == "pve2"
+    changes = (outcome.folder / "changes.log").read_text()
+    assert re.search(r"CHANGE .* in vm:101: systemctl is-active nginx", changes)
+    assert [file.name for file in outcome.folder.iterdir() if file.is_file() and b"hunter2" in file.read_bytes()] == []
+
+
+def test_a_node_after_k_is_answered_with_the_option_for_it(here):
+    done = here.type("run", str(here.inventory()), "-k", "power_loss_of_one_node and pve2")
+    assert (done.returncode, "--node pve2" in " ".join(done.output.split())) == (5, True), done.output
+
+
 def test_a_file_without_an_import_counts_and_another_projects_is_only_named(here):
     (here.folder / "test_ours.py").write_text("def test_quorum(cluster):\n    assert not cluster.is_quorate\n")
     (here.folder / "test_theirs.py").write_text("import missing_module\n\ndef test_sum():\n    assert False\n")

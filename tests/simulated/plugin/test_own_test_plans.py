@@ -85,7 +85,7 @@ def test_a_crash_of_a_spared_guest_says_what_it_needs():
     output, _ = planned(CUTS)
     reason = "it would stop or freeze production guests, so it needs `--production all` (now production: spare)"
     assert (output.count(reason), f"{reason}: test_cut what to do: Add" in output) == (1, True), output
-    assert "never hits vm:101, so there is no recovery to time. That needs `--production all`" in output
+    assert "never hits vm:101, so there is no recovery to time. That needs `--production once`" in output
 
 
 HIDDEN = """

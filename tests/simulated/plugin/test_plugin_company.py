@@ -184,13 +184,45 @@ def test_ansible_without_an_inventory(calm: Bench) -> None:
 
 @pytest.mark.slow
 def test_testinfra_beside_us(calm: Bench) -> None:
-    """pytest-testinfra's own plug-in may be there too, and its host fixture is its own."""
+    """pytest-testinfra's own plug-in may be there too, and with --hosts its fixture host is its own."""
     needs("testinfra")
     calm.file("pytest.ini", "[pytest]\npveha = true\ntestpaths = suites\n")
     calm.suite("def test_local(host):\n    assert host.backend.get_connection_type() == 'local'\n", "test_host.py")
     result = calm.armed("-p", "testinfra.plugin", "--hosts=local://")
     assert result.code == 0, result.text
     assert "2 passed" in result.out
+
+
+LOCAL = "def test_local(host):\n    assert host.backend.get_connection_type() == 'local'\n"
+
+
+@pytest.mark.slow
+def test_host_is_each_node_unless_a_file_names_its_hosts(bench: Bench) -> None:
+    bench.file("pytest.ini", "[pytest]\npveha = true\ntestpaths = suites\n")
+    bench.suite(f"testinfra_hosts = ['local://']\n{LOCAL}", "test_named.py")
+    bench.suite(f"def test_node(host):\n    assert not host.file({str(bench.project)!r}).exists\n")
+    result = bench.armed("-p", "testinfra.plugin")
+    assert (result.code, "4 passed" in result.out) == (0, True), result.text
+    assert [result.test(f"test_node[pve{number}]")["verdict"] for number in (1, 2, 3)] == ["accepted"] * 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "order", [("testinfra.plugin", "pytest_ansible.plugin"), ("pytest_ansible.plugin", "testinfra.plugin")]
+)
+def test_testinfra_and_ansible_start_together(calm: Bench, order: tuple[str, str]) -> None:
+    needs("pytest_ansible")
+    calm.file("pytest.ini", "[pytest]\npveha = true\ntestpaths = suites\n")
+    result = calm.armed("-p", order[0], "-p", order[1])
+    assert (result.code, "1 passed" in result.out) == (0, True), result.text
+
+
+@pytest.mark.slow
+def test_without_an_inventory_host_is_testinfras(bench: Bench) -> None:
+    bench.file("pytest.ini", "[pytest]\npveha = true\ntestpaths = suites\n")
+    bench.suite(LOCAL)
+    result = bench.pytest("-p", "testinfra.plugin")
+    assert (result.code, "1 passed" in result.out) == (0, True), result.text
 
 
 def test_xdist_is_refused_by_name(calm: Bench) -> None:

@@ -267,7 +267,7 @@ def test_no_test_gets_a_node_for_which_the_master_may_not_be_changed(tmp_path, c
     ],
 )
 def test_an_own_test_that_hits_production_is_told_what_it_needs(file: str, kind: str, named: str) -> None:
-    test = SimpleNamespace(id=f"{file}::test_it", footprint=SimpleNamespace(kinds={kind}))
+    test = SimpleNamespace(id=f"{file}::test_it", footprint=SimpleNamespace(kinds={kind}), cuts_home=False)
     finding = why_spared(test, SimpleNamespace(production="spare"))
     assert finding.code == "spares-production"
     assert named in finding.text
@@ -277,4 +277,4 @@ def test_an_own_test_that_hits_production_is_told_what_it_needs(file: str, kind:
 def test_a_fault_that_spares_guests_may_be_aimed_at_a_production_guests_node(kind: str, hits: bool) -> None:
     declared = SimpleNamespace(breaks=(kind,), may=(), families=(), site_reset=False, combined=False, in_a_row=None)
     test = SimpleNamespace(id="test_a.py::test_it", role="", footprint=footprint_of(declared, {"guest": "vm:101"}))
-    assert hits_production(test, SimpleNamespace(own_ids=frozenset())) is hits
+    assert hits_production(test, SimpleNamespace(own_ids=frozenset(), production="spare")) is hits

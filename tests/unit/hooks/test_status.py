@@ -33,6 +33,7 @@ class FakeRun:
         self.journal = SimpleNamespace(lines=[], test=None)
         trials = SimpleNamespace(due=lambda: ["network"])
         self.stage = SimpleNamespace(steps=SimpleNamespace(doing=""), trials=trials, return_seconds=0.0)
+        self.found_by_test = SimpleNamespace(guests={})
         self.dirty = self.was_asked_to_stop = False
         self.status = RunStatus(cast("Run", self))
 
@@ -189,3 +190,9 @@ def test_a_log_gets_a_line_when_a_fault_or_production_changes(run: FakeRun) -> N
         "  now: power cut (pve2) | production: 1 of 2 down",
         "  now: power cut (pve2) | production: 2 of 2 up",
     ]
+
+
+def test_a_running_guest_that_the_inventory_lacks_is_not_watched(run: FakeRun) -> None:
+    run.found_by_test.guests = {"vm:300": "running@pve1", "vm:301": "stopped@pve1", "vm:9101": "running@pve1"}
+    run.change("Created", "vm:9101")
+    assert run.status.production() == (2, 0, 1)

@@ -10,7 +10,7 @@ import pytest
 
 from pytest_pveha.api import ceph_state, ha, lost_writes, recovery_time
 from pytest_pveha.faults.catalogue import Faults
-from pytest_pveha.hooks import fixtures
+from pytest_pveha.hooks import fixtures, host_fixture
 from pytest_pveha.run.selection.suite_files import SUITES
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.mistakes.typos import mistakes_in
@@ -221,7 +221,9 @@ CLAIM = ";run.claim(lost_writes(guests), none=True)"
         ("print(objectives.RTO)", "objectives.rto"),
         ("run.expect(ha.answering(cluster.guests))", "Use the fixture `guests`"),
         ("run.expect(ha.answering(cluster.guests()))", "Use the fixture `guests`"),
-        ('print(cluster.guest("db"))', 'guests["vm:ID"]'),
+        ('print(cluster.vm("db"))', 'cluster.guest("NAME")'),
+        ('print(cluster.guest("db").service("sshd"))', "guest.host.service"),
+        ('print(cluster.node("pv1"))', "pve1"),
     ],
 )
 def test_a_first_guess_is_refused_with_its_correction(tmp_path, body, correction):
@@ -283,3 +285,14 @@ def test_a_condition_that_is_thrown_away_only_warns(tmp_path):
     mistakes = mistakes_of(tmp_path, "ha.fenced(victim)")
     assert not mistakes.certain
     assert "run.expect(ha.fenced(victim))" in mistakes.likely[0]
+
+
+def test_host_is_not_taken_for_that_of_a_guest_or_victim():
+    def of_guest(guest, host): ...
+    def of_victim(victim, host): ...
+    def of_node(guest, node, host): ...
+
+    with_host = OURS | {"host": inspect.unwrap(host_fixture.host)}
+    assert "`guest.host`" in typos_in(of_guest, SITE, with_host)[0]
+    assert "`victim.host`" in typos_in(of_victim, SITE, with_host)[0]
+    assert typos_in(of_node, SITE, with_host) == typos_in(of_guest, SITE, OURS | {"host": lambda: None}) == []

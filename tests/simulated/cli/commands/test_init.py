@@ -271,7 +271,7 @@ def test_a_copy_to_rehearse_with(somebody: Somebody) -> None:
         "bond0": (("eno1", "eno2"), "active-backup", ("guest",)),
         "bond1": (("eno3", "eno4"), "802.3ad", ("corosync1",)),
     }
-    assert done.lines[-1].endswith("copied.rehearsal.yml --pveha-scope covering")
+    assert done.lines[-1].endswith("copied.rehearsal.yml --preset acceptance")
     assert [(guest.id, guest.node) for guest in simulator.guests][-1] == ("vm:210", "gamma")
     again = somebody.shell.pveha("simulate", path)
     assert again.code == 4

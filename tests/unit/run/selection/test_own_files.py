@@ -54,3 +54,13 @@ def test_each_reason_to_leave_files_out_has_one_line(tmp_path: Path) -> None:
     foreign, elsewhere = files_left_out(files, tmp_path)
     assert "test_a.py and test_b.py" in foreign
     assert "sites/test_c.py" in elsewhere
+
+
+@pytest.mark.parametrize(
+    ("name", "head", "is_collected"),
+    [("test_it.py", "", True), ("tests/test_it.py", "", False), ("test_it.py", "testinfra_hosts = ['web']\n", False)],
+)
+def test_host_alone_counts_only_beside_the_inventory(tmp_path: Path, name, head, is_collected) -> None:
+    (tmp_path / "tests").mkdir()
+    (tmp_path / name).write_text(f"{head}def test_it(host): ...")
+    assert (str(tmp_path / name) in default_paths(tmp_path)) is is_collected
