@@ -30,7 +30,8 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.json_models import Shape, model
 from pytest_pveha.observe.busy_agents import despite_freeze
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.terms.autostart import port_name, program_name, programs_among, units_among
+from pytest_pveha.observe.set_by_hand import own_mounts, set_by_hand
+from pytest_pveha.terms.autostart import port_name, program_name, programs_among, settings_among, units_among
 
 GUEST_TIMEOUT: Final = 30.0
 """Seconds allowed for one of our own programs in a guest."""
@@ -47,6 +48,10 @@ _PROMPT_SOCKETS: Final = frozenset({"ssh.socket", "sshd.socket", "rpcbind.socket
 """Stock systems have these, and their services respond as soon as they are started."""
 _CLUSTER_MANAGERS: Final = frozenset({"keepalived.service", "pacemaker.service", "pacemaker_remote.service"})
 """They start services on the active machine, so those must not be enabled."""
+_MOVES_ADDRESSES = re.compile(
+    r"keepalived|pacemaker|heartbeat|carp\b|ctdb|\bvip\b|pgpool|kubelet|k3s|k0s|rke2|microk8s|^ClusSvc$|^WLBS$"
+)
+"""The services and containers that give an address, and perhaps a disk, to whichever machine is active."""
 
 
 @model
@@ -65,6 +70,7 @@ class _StoredOffer(Shape):
     held_by_systemd: Sequence[int] = ()
     containers: int = 0
     named_containers: Sequence[str] = ()
+    mounts: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +94,7 @@ class Offer:
     units: frozenset[str] = frozenset()
     """The systemd units or Windows services that must run again."""
     not_enabled: frozenset[str] = frozenset()
-    """Those of them that nothing starts at boot, and such containers, ports and programs (``terms/autostart.py``)."""
+    """Those of them that nothing starts at boot, and the like among its other parts (``terms/autostart.py``)."""
     unsure_units: frozenset[str] = frozenset()
     """Further units that ran, and that a healthy guest may lack after a boot."""
     held_by_docker: frozenset[int] = frozenset()
@@ -99,6 +105,8 @@ class Offer:
     """How many of Docker's or the like run in it. They may get new names at each start."""
     named_containers: frozenset[str] = frozenset()
     """Those that must run again under their names, because no unit or orchestrator runs them."""
+    mounts: frozenset[str] = frozenset()
+    """The paths at which it has mounted file systems with data."""
 
     @property
     def is_from_inside(self) -> bool:
@@ -111,6 +119,10 @@ class Offer:
     def has_network_ports(self) -> bool:
         """Whether a search has found the ports that stand for its services, or its probes name some."""
         return self.from_network and not self.declared and bool(self.ports or self.sockets)
+
+    @property
+    def may_have_floating_addresses(self) -> bool:
+        return any(map(_MOVES_ADDRESSES.search, (*self.units, *self.unsure_units, *self.named_containers)))
 
     @property
     def would_stay_down(self) -> frozenset[str]:
@@ -139,13 +151,14 @@ class Offer:
             return self
         places = {(socket.protocol, socket.address, socket.port) for socket in self.sockets}
         ports = {port_name(protocol, port) for protocol, _, port in places}
-        programs = programs_among(self.not_enabled)
+        by_hand = [*programs_among(self.not_enabled), *settings_among(self.not_enabled)]
         both = replace(
             later,
             ports=self.ports & later.ports,
             sockets=frozenset(one for one in later.sockets if (one.protocol, one.address, one.port) in places),
             units=self.units & later.units,
-            not_enabled=later.not_enabled & {*self.units, *self.named_containers, *ports, *programs},
+            not_enabled=later.not_enabled & {*self.units, *self.named_containers, *ports, *by_hand},
+            mounts=self.mounts & later.mounts,
             named_containers=self.named_containers & later.named_containers,
             unsure_units=self.unsure_units & later.unsure_units,
             containers=min(self.containers, later.containers),
@@ -218,6 +231,7 @@ def _running_services(site: Site, sid: str, node: str) -> RunningServices:
             listening = with_tables(inside, deadline(GUEST_TIMEOUT), owners)
         offer = _with_programs(offer_of(listening, units, frozenset()), processes, units)
         offer = _with_containers(offer, site, inside, units, processes)
+        offer = _with_setup(offer, site, inside, processes)
         return RunningServices(offer.would_stay_down, enabled_services(offer, units))
     return RunningServices()
 
@@ -258,10 +272,24 @@ def _told_by(site: Site, inside: Inside, probed: frozenset[int]) -> Offer:
     try:
         units = systemd_units(inside, deadline(GUEST_TIMEOUT))
     except CannotRun, ProgramFailed:  # it has another init system
-        return _with_containers(offer_of(listening, {}, probed), site, inside, {}, processes)
+        offer = _with_containers(offer_of(listening, {}, probed), site, inside, {}, processes)
+        return _with_setup(offer, site, inside, processes)
     idle_units = frozenset(name for name, unit in units.items() if unit.state in (State.IDLE, State.FAILED))
     offer = _with_programs(offer_of(listening, units, probed), processes, units)
-    return replace(_with_containers(offer, site, inside, units, processes), idle_units=idle_units)
+    offer = _with_containers(offer, site, inside, units, processes)
+    return replace(_with_setup(offer, site, inside, processes), idle_units=idle_units)
+
+
+def _with_setup(offer: Offer, site: Site, inside: Inside, processes: Processes) -> Offer:
+    """Add its mounts, and those mounts and addresses that no boot would set. We can tell that only with systemd."""
+    if offer.may_have_floating_addresses:
+        return offer
+    mounts = own_mounts(site, inside, processes.sockets)
+    offer = replace(offer, mounts=frozenset(mount.path for mount in mounts))
+    if not offer.units:
+        return offer
+    by_hand = set_by_hand(inside, site.clock.deadline(GUEST_TIMEOUT), processes.sockets, mounts)
+    return replace(offer, not_enabled=offer.not_enabled | by_hand)
 
 
 def _with_programs(offer: Offer, processes: Processes, units: Mapping[str, Unit]) -> Offer:

@@ -23,6 +23,19 @@ def containers_among(names: Collection[str]) -> list[str]:
     return sorted(name for name in names if container_name("", "") in name)
 
 
+def address_name(address: str) -> str:
+    return f"address {address}"
+
+
+def mount_name(path: str) -> str:
+    return f"mount {path}"
+
+
+def settings_among(names: Collection[str]) -> list[str]:
+    """Return the addresses and mounts."""
+    return sorted(name for name in names if name.startswith((address_name(""), mount_name(""))))
+
+
 def programs_among(names: Collection[str]) -> list[str]:
     return sorted(name for name in names if name.startswith(program_name("")))
 
@@ -40,12 +53,19 @@ def how_to_start_at_boot(names: Collection[str]) -> str:
         steps.append(f"run `{shlex.join(['docker', 'update', '--restart', 'unless-stopped', *in_docker])}` in it")
     if programs := programs_among(names):
         steps.append(f"either stop {', '.join(programs)} or let an enabled service start that")
-    others = sorted(set(names).difference(units, programs, (container_name("Docker", name) for name in in_docker)))
-    if others:
+    if addresses := _after(address_name(""), names):
+        steps.append(f"add {', '.join(addresses)} to its network configuration")
+    if paths := _after(mount_name(""), names):
+        steps.append(f"either unmount {', '.join(paths)} or add that to its /etc/fstab")
+    containers = [container_name("Docker", name) for name in in_docker]
+    if others := sorted(set(names).difference(units, programs, containers, settings_among(names))):
         steps.append(f"let an enabled service start the program behind {', '.join(others)}")
     return " and ".join(steps)
 
 
 def containers_of(engine: str, names: Collection[str]) -> list[str]:
-    prefix = container_name(engine, "")
+    return _after(container_name(engine, ""), names)
+
+
+def _after(prefix: str, names: Collection[str]) -> list[str]:
     return sorted(name.removeprefix(prefix) for name in names if name.startswith(prefix))

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from pytest_pveha.base.clock import Deadline
 from pytest_pveha.handles.guests.agent import CannotRun, Inside
+from pytest_pveha.handles.guests.guest_setup import LIST_ADDRESSES, LIST_MOUNTS
 from pytest_pveha.handles.guests.guest_sockets import OF_A_SESSION, ports_by_cgroup
 from pytest_pveha.handles.guests.guest_system import run_program
 
@@ -18,7 +19,8 @@ LONG_RUNNING: Final = 3600
 _TICKS: Final = 100
 """Per second, in /proc."""
 _SCRIPT: Final = (
-    "ss -tulne -p; LC_ALL=C grep -sHE '^[0-9]+ [(]|^0::|:name=systemd:' "
+    f"ss -tulne -p; {LIST_ADDRESSES}; {LIST_MOUNTS}; "
+    "LC_ALL=C grep -sHE '^[0-9]+ [(]|^0::|:name=systemd:' "
     "/proc/self/stat /proc/[0-9]*/stat /proc/[0-9]*/cgroup"
 )
 """The start of ``grep`` itself tells the time. A container's /proc/uptime counts from another moment."""
@@ -57,14 +59,14 @@ class _Process(NamedTuple):
 
 class Processes(NamedTuple):
     sockets: str
-    """What ``ss`` has printed."""
+    """What ``ss`` has printed, and the lists of ``guest_setup``."""
     of_logins: frozenset[tuple[str, frozenset[int]]]
     """The name of each long-running program of a login, with the ports on which that login listens."""
     has_dockerd: bool
 
 
 def read_processes(inside: Inside, deadline: Deadline) -> Processes:
-    """Read the guest's processes and their sockets with one command.
+    """Read the guest's processes, sockets, addresses and mounts with one command.
 
     Raises:
         CannotRun: it lacks a shell or ``grep``. Somebody may have started a program by hand all the same.
