@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.handles.guests.agent import Inside, ProgramResult
 from pytest_pveha.observe.offers import Offer, read_offer
 from tests.support.fake_site import NOW, fake, fake_observer
+from tests.unit.observe.test_started_by_hand import GREP
 
 PORT = 8443
 PROC_NET = f"""\
@@ -34,7 +35,7 @@ def offered(replies: dict[str, str], *, is_windows: bool) -> Offer:
 def test_the_port_of_a_timers_service_is_awaited_if_a_boot_starts_it(state: str, timer: str, is_awaited: bool) -> None:
     replies = {
         "grep -hE": PROC_NET,
-        "/bin/sh -c": f"tcp LISTEN 0 128 *:{PORT} *:* ino:77 sk:1 cgroup:/system.slice/app.service <->\n",
+        "/bin/sh -c": f"tcp LISTEN 0 128 *:{PORT} *:* ino:77 sk:1 cgroup:/system.slice/app.service <->\n{GREP}",
         "systemctl list-units": "app.service loaded active running App\napp.timer loaded active running App\n",
         "systemctl show": (
             f"Id=app.service\nUnitFileState={state}\nTriggeredBy=app.timer\n\n"

@@ -18,6 +18,7 @@ from pytest_pveha.observe.boot_watch import BootWatch
 from pytest_pveha.observe.offer_comparison import STEADY, STEADY_AFTER_RESTART, Addresses, Comparison, Steadiness
 from pytest_pveha.observe.offers import Offer, offer_of, read_offer
 from tests.support.fake_site import NOW, FakeObserver, fake, fake_observer
+from tests.unit.observe.test_started_by_hand import GREP
 
 RECORDED = Path(__file__).parents[1] / "handles" / "recorded_guests"
 
@@ -27,7 +28,7 @@ def observer_of(recording: str) -> FakeObserver:
     for part in f"\n{(RECORDED / f'{recording}.txt').read_text()}".split("\n$ ")[1:]:
         command, _, out = part.partition("\n")
         replies[command] = f"{out}\n"
-    replies["/bin/sh -c"] = replies["ss -tulne"]  # the recordings have no processes
+    replies["/bin/sh -c"] = replies["ss -tulne"] + GREP  # the recordings have no processes
 
     def run(words: tuple[str, ...]) -> ProgramResult:
         return ProgramResult(0, replies[" ".join(words[:2])], "", NOW, NOW)

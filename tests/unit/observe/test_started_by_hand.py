@@ -14,11 +14,13 @@ MANAGER = "/user.slice/user-1000.slice/user@1000.service"
 DOCKER = "docker.service"
 PODMAN = f"libpod-{1:064x}.scope"
 COMPOSE = {"com.docker.compose.project.working_dir": "/srv/shop"}
+GREP = f"/proc/self/stat:9 (grep) R 1 {'0 ' * 17}9000000 0\n"
+"""Our own process, which each guest with a shell lists."""
 
 
 def offered(replies: dict[str, str]) -> Offer:
     def run(words: tuple[str, ...]) -> ProgramResult:
-        return ProgramResult(0, replies.get(" ".join(words[:2]), ""), "", NOW, NOW)
+        return ProgramResult(0, ({"/bin/sh -c": GREP} | replies).get(" ".join(words[:2]), ""), "", NOW, NOW)
 
     inside = fake(Inside, sid="ct:1", node="n1", run=run, is_windows=False)  # type: ignore[type-abstract]
     return read_offer(fake_observer(inside=lambda sid, node: inside), "ct:1", "n1")
@@ -29,7 +31,7 @@ def on_loopback(port: int, program: str, group: str, linger: str = "no") -> Offe
     return offered(
         {
             "grep -hE": f"local_address\n 0: 0100007F:{port:04X} 00000000:0000 0A 0:0 0:0 0 0 0 77 1\n",
-            "/bin/sh -c": f"tcp LISTEN 0 128 127.0.0.1:{port} 0.0.0.0:* {holder} ino:77 sk:5 cgroup:{group} <->\n",
+            "/bin/sh -c": f"tcp LISTEN 0 128 127.0.0.1:{port} *:* {holder} ino:77 sk:5 cgroup:{group} <->\n{GREP}",
             "systemctl list-units": "user@1000.service loaded active running User\n",
             "loginctl show-user": f"Linger={linger}\n",
         }
@@ -71,9 +73,8 @@ def process(pid: int, name: str, group: str = LOGIN, *, parent: int = 1, age: in
 
 
 def running(*lines: str, units: str = "cron.service loaded active running Cron\n", tables: str = "") -> Offer:
-    own = process(9, "grep", age=0).replace("/9/", "/self/")
     replies = {"grep -hE": f"local_address\n{tables}", "systemctl list-units": units}
-    return offered(replies | {"/bin/sh -c": "".join([*lines, own])})
+    return offered(replies | {"/bin/sh -c": "".join([*lines, GREP])})
 
 
 @pytest.mark.parametrize("group", [LOGIN, "/.lxc", f"{MANAGER}/tmux-spawn-1f.scope"])
@@ -127,7 +128,7 @@ def test_a_cluster_manager_starts_only_units() -> None:
 def test_docker_is_asked_if_its_daemon_runs(units: str, stays_down: bool) -> None:
     replies = {
         "grep -hE": "local_address\n",
-        "/bin/sh -c": process(2, "dockerd", "/"),
+        "/bin/sh -c": process(2, "dockerd", "/") + GREP,
         "systemctl list-units": units,
         "docker ps": "web\n",
         "docker container": json.dumps(["/web", "/app", [], "shop:1", "no", {}]),
