@@ -299,6 +299,9 @@ class Outcomes:
         run.guard.emptied = test.pin.node if test.pin.emptied else ""
         if test.pin.node:
             run.stage.empty(run.guard.emptied or None, partial(self._approve_moves, run, test))
+        if test.footprint.may_boot:
+            is_on_one_node = test.pin.node and not test.footprint.site_reset
+            run.stage.before_boot([test.pin.node] if is_on_one_node else run.site.nodes.names)
         run.cables.try_on(with_cables)
         run.stage.early_trials.returning_to = run.guard.emptied if self._is_last_on_its_node(test) else ""
         # if test guests have come or gone, pytest must forget its cached fixture ``guests``

@@ -1,6 +1,5 @@
 """The cluster through its REST API. This file sends the requests; its neighbours define and parse the replies."""
 
-import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 from http import HTTPStatus
@@ -39,6 +38,7 @@ from pytest_pveha.handles.cluster.resources import (
     GuestState,
     NodeLoad,
     identifiers_in,
+    mapped_devices,
     parse_guest,
     parse_load,
     sid_of,
@@ -83,8 +83,6 @@ __all__ = [
 MAX_WORKERS = 4
 """How many guests an LRM starts or migrates at a time by default (datacenter.cfg(5))."""
 
-_NODE = re.compile(r"\bnode=([A-Za-z0-9.-]+)")
-"""The node in a line of a resource mapping."""
 _HA_TAKES_OPTIONS = (9, 2, 31)
 """The first pve-manager whose HA passes a migration's options on (pve-ha-manager 5.2.6, API2/HA/Resources.pm)."""
 _MIGRATED = "have been migrated to rules"
@@ -458,17 +456,13 @@ class Cluster:
         processor = self._object(api_path("nodes", node, "status"), deadline).part("cpuinfo", needed=True)
         return processor.count("cpus"), frozenset(processor.word("flags").split())
 
-    def mapped(self, kind: str, deadline: Deadline | None = None) -> dict[str, frozenset[str]]:
-        """Return the nodes that each mapping of that kind (``pci``, ``usb`` or ``dir``) has an entry for.
+    def mapped(self, kind: str, deadline: Deadline | None = None) -> dict[str, dict[str, list[str]]]:
+        """Return each mapping of that kind (``pci``, ``usb`` or ``dir``), with its devices on each node that has some.
 
         Without the privilege Mapping.Audit, PVE lists none.
         """
         path = api_path("cluster", "mapping", kind)
-        mappings = []
-        for row in self._rows(path, deadline):
-            nodes = _NODE.findall(str(row.values.get("map")))
-            mappings.append((row.word("id"), frozenset(nodes)))
-        return once(mappings, path)
+        return once([(row.word("id"), mapped_devices(row)) for row in self._rows(path, deadline)], path)
 
     def broken_mappings(self, kind: str, node: str, deadline: Deadline | None = None) -> frozenset[str]:
         """Return the mappings of that kind whose device isn't on that node as configured.

@@ -1,10 +1,11 @@
-"""Guests and nodes, as the API lists them."""
+"""Guests, nodes and resource mappings, as the API lists them."""
 
 import re
 from dataclasses import dataclass, field
 
 from pytest_pveha.handles.json_reply import JsonObject
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.property_strings import options_of
 
 _MAC = re.compile(r"(?:[0-9A-Fa-f]{2}:){5}[0-9A-Fa-f]{2}")
 _UUID = re.compile(r"uuid=([0-9A-Fa-f-]{36})")
@@ -91,6 +92,17 @@ def parse_load(row: JsonObject) -> NodeLoad:
     """Parse an online node's row in GET /cluster/resources."""
     cpus = row.number("maxcpu", 0)
     return NodeLoad(cpus, busy=cpus * row.number("cpu", 0), memory=row.count("maxmem"), used=row.count("mem"))
+
+
+def mapped_devices(row: JsonObject) -> dict[str, list[str]]:
+    """Return node → the devices of a resource mapping there. A USB device without a port goes by its id."""
+    lines = row.values.get("map")
+    devices: dict[str, list[str]] = {}
+    for line in lines if isinstance(lines, list) else [lines]:
+        options = options_of(str(line))
+        if "node" in options:
+            devices.setdefault(options["node"], []).append(options.get("path") or options.get("id", ""))
+    return devices
 
 
 def identifiers_in(config: JsonObject) -> list[str]:

@@ -122,7 +122,7 @@ class ClusterState:
         return FailoverState(
             self.ha, self.guests, self.memory, self.hardware, lambda: self.storages, self._replica_nodes, self._reserve,
             self._lacks, cache(self.site.versions), self._served, self._left_behind, self._has_task,
-            self._lost_since_start, self._held_memory,
+            self._lost_since_start, self._held_memory, self._mappings,
         )  # fmt: skip
 
     def failover(self, loss: LostParts) -> Mapping[str, GuestOutcome]:
@@ -342,6 +342,9 @@ class ClusterState:
         with suppress(SiteError):  # its configured size counts then
             return self._needs.once(guest_process.held_memory, self.site.nodes[home], sid)
         return None
+
+    def _mappings(self, kind: str) -> Mapping[str, Mapping[str, Collection[str]]]:
+        return self.optional(lambda: self._needs.once(self.site.cluster.mapped, kind), _NO_MAPPINGS) or {}
 
     def _lacks(self, sid: str, node: str) -> str | None:
         """Return the first thing besides disks that the guest would miss on that node; None if none is known."""

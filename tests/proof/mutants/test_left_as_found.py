@@ -156,8 +156,14 @@ def test_a_replication_job_must_succeed_again_before_the_run_ends() -> None:
 
 @pytest.mark.slow
 def test_a_guest_that_the_run_had_to_start_is_told() -> None:
-    """It is not started with its node: the test is accepted, and verdict and terminal say who started it."""
-    outcome, _ = played(guests=[{"id": "vm:107", "node": "pve1", "ha": False, "onboot": False}])
+    """It is not started with its node: the test is accepted, and verdict and terminal say who started it.
+
+    A stopped guest with ``onboot`` stays off.
+    """
+    by_hand = {"id": "vm:107", "node": "pve1", "ha": False, "onboot": False}
+    retired = by_hand | {"id": "vm:108", "onboot": True, "state": "stopped"}
+    outcome, _ = played(guests=[by_hand, retired])
+    assert 108 not in [row["vmid"] for row in outcome.truth if row["kind"] == "guest_process_start"]
     test = outcome.test("other-1")
     assert test["verdict"] == "accepted", outcome.output
     told = "vm:107 was stopped on pve1, so it was started"

@@ -306,7 +306,7 @@ def test_what_a_node_can_run() -> None:
     one = Cluster(cast("PveApi", Api({"/nodes/n1/status": told})))
     assert one.processor("n1", soon()) == (4, {"fpu", "sse4_1", "avx2"})
     rows = [{"id": "gpu", "map": ["id=10de:1eb8,node=n1,path=0000:3b:00.0", "id=10de:1eb8,node=n-2,path=0000:5e:00"]}]
-    assert cluster(mapping__pci=rows).mapped("pci", soon()) == {"gpu": {"n1", "n-2"}}
+    assert cluster(mapping__pci=rows).mapped("pci", soon()) == {"gpu": {"n1": ["0000:3b:00.0"], "n-2": ["0000:5e:00"]}}
     types = [{"id": "pc-q35-9.2+pve1", "type": "q35", "version": "9.2+pve1"}]
     machines = Cluster(cast("PveApi", Api({"/nodes/n1/capabilities/qemu/machines": types})))
     assert machines.machines("n1", soon()) == {"pc-q35-9.2+pve1"}

@@ -10,9 +10,11 @@ from pytest_pveha.handles.guests.guest import Guest, Guests, TcpProbe
 from pytest_pveha.inventory.own_guests import OwnGuests
 from pytest_pveha.observe.failover.model import LostParts
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+from pytest_pveha.scenario.site_guests import SiteGuests
 from pytest_pveha.sim.world.configs import config_of
 from tests.simulated.staging.moves import night_kit
 from tests.simulated.staging.moves.night_kit import HOME, Night
+from tests.support.api_kit import FIRST
 from tests.support.moves_kit import GIB, Moving, guest
 
 LAN = "virtio=BC:24:11:00:01:01,bridge=vmbr1"
@@ -31,6 +33,17 @@ def test_windows_needs_all_its_memory_whatever_it_reports(tmp_path: Path, versio
     site = Moving(tmp_path, large, *others, version=version)
     assert site.site.cluster.guests()["vm:110"].used == 8 * GIB
     assert bool(outcome(site, "vm:110").lacks_memory) == lacks
+
+
+def test_a_vm_is_neither_promised_nor_relocated_to_a_taken_device(tmp_path: Path) -> None:
+    gpu = (("hostpci0", "mapping=gpu"),)
+    site = Moving(tmp_path, guest(101, ha=True, settings=gpu), guest(110, "pve2", settings=gpu))
+    site.replace("mapped_devices", lambda known, kind: {"gpu": dict.fromkeys(site.world.nodes, ("0000:3b:00.0", True))})
+    assert "on pve2, which is too few for it beside vm:110" in outcome(site, "vm:101").why
+    assert SiteGuests(site.site, [FIRST]).other_node_for(FIRST).name == "pve3"
+    site.world.mains("pve1", False)
+    site.gate.park(600)
+    assert list(site.world.guests[101].processes) in (["pve3"], [])
 
 
 @pytest.mark.parametrize(("nodes", "moves"), [(("pve1",), {}), (("pve1", "pve3"), {"ct:110": "pve3"})])
