@@ -42,6 +42,13 @@ def test_the_time_ends_with_the_last_mark() -> None:
     assert "20 MiB/s" in found.about
 
 
+def test_the_wait_for_its_originals_ports_isnt_part_of_a_restore() -> None:
+    test = facts(met(MARKS["marks"][0], 129, 130), met(MARKS["marks"][1], 190, 191))
+    test.boots.append(BootLine("vm:101", of_copy=True, at=191 * SECOND, queued=40 * SECOND))
+    found = judge_restore_time(test, "vm:101", MARKS)
+    assert (found.low, found.high) == (49.0, 51.0)
+
+
 def with_services(objective: float, *, ended: bool = True, is_new: bool = True, **services: Any) -> ClaimVerdict:
     """Judge a restore whose copy responded after 51 s, and had its last service after 300 s."""
     test = facts(met(MARKS["marks"][0], 129, 130), met(MARKS["marks"][1], 150, 151) | {"code": COPY_BOOTS})
