@@ -55,6 +55,12 @@ def code_of_failure(finding: Finding) -> str:
     return finding.code if finding.counts and finding.verdict == "rejected" else ""
 
 
+def cause_of(effect: Finding, findings: Sequence[Finding]) -> Finding | None:
+    """Return the first of the findings that leads to this one."""
+    causes = _causes_of(code_of_failure(effect))
+    return next((finding for finding in findings if code_of_failure(finding) in causes), None)
+
+
 def effects(cause: Finding, findings: Sequence[Finding]) -> list[Finding]:
     """Return the failures to which the cause leads: the first of each later link, the most direct one first."""
     found = []

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.judge.cause_and_effect import cause_of
 from pytest_pveha.results.history import History, plain
 from pytest_pveha.run.selection.covering import WATCHDOG
 from pytest_pveha.run.selection.suite_test import SuiteTest
@@ -147,11 +148,11 @@ def _against(test: SuiteTest, result: EarlierResult, sharing: Sharing) -> Iterat
     for finding in result.findings:
         guest = _guest_of(finding)
         for premise in _disproved(finding, earlier) & relied_on:
+            cause = cause_of(finding, result.findings)
+            seen = f"{cause.headline}, and {finding.headline}" if cause else finding.headline
             words = WORDS[premise].format(guest=guest or "a guest", storage=earlier.storage or "a storage")
             for subject in _endangered_guests(premise, guest, sharing) or [_WHOLE_SITE]:
-                yield UNSAFE_AFTER(
-                    subject, finding.headline, test=result.test.id, verdict=result.verdict, premise=words
-                )
+                yield UNSAFE_AFTER(subject, seen, test=result.test.id, verdict=result.verdict, premise=words)
 
 
 def _relied_on(test: SuiteTest, earlier: Footprint) -> Premise:

@@ -147,6 +147,12 @@ def test_a_failed_watchdog_stops_every_fault_that_relies_on_it_but_no_power_cut(
     assert [test for test in later if not stopped(test, watchdog, found("guest-wrote-twice", "vm:101"))] == [REBOOT]
 
 
+def test_a_test_that_an_effect_has_cancelled_names_the_cause_first() -> None:
+    cause, effect = found("node-stays-up", "pve2"), found("guest-wrote-twice", "vm:101")
+    (why,) = hazards(NODE, [EarlierResult(watchdog_test(), "rejected", [cause, effect])], sharing)
+    assert why.details == f"{cause.headline}, and {effect.headline}"
+
+
 def test_no_failover_relies_on_a_restore() -> None:
     assert stopped(NODE, RESTORE, found("restore-failed", "vm:101")) == []
 
