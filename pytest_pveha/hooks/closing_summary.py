@@ -52,10 +52,6 @@ DIRTY = 7
 """Exit code: the site was not healed."""
 UNRECORDED = 8
 """Exit code: the record is incomplete, for its disk is full or read-only."""
-REGRESSION = 9
-"""Exit code with ``--pveha-fail-on regression``: accepted, but worse than the earlier run."""
-WARNED = 10
-"""Exit code: accepted, but ``--pveha-fail-on`` names one of its warnings."""
 
 
 SUMMARY = pytest.StashKey[Summary]()
@@ -116,7 +112,7 @@ def conclude(
     parts = [Part(Need.ALWAYS, [Styled(terminal.heading(stored))])]
     parts += [*last_screen.measured(summary), *last_screen.causes(summary)]
     parts += [*_evidence(progress, run, sealed), *last_screen.lost_services(stored)]
-    parts += last_screen.nights_left(stored)
+    parts += [*last_screen.nights_left(stored), *last_screen.notices(stored)]
     parts.append(Part(Need.ALWAYS, list(_about_the_site(run, verdict))))
     # an unfinished update has its own advice above
     omits_steps = _is_updating(run, verdict) or (progress.quiet and verdict.exit_code == 0)

@@ -3,7 +3,7 @@
 import contextlib
 import gc
 import os
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -18,7 +18,7 @@ from pytest_pveha.acceptance.overview import list_site
 from pytest_pveha.acceptance.repetition import DueRun, due_run, due_steps, with_new_consent
 from pytest_pveha.base.clock import LiveClock
 from pytest_pveha.base.errors import Interrupted, PvehaError, SiteError, Unrecorded
-from pytest_pveha.hooks import closing_summary
+from pytest_pveha.hooks import closing_summary, job
 from pytest_pveha.hooks.acceptance_record import FinalRecord, conclude_with_record, foresee_record, lacks
 from pytest_pveha.hooks.closed_output import NO_ROOM, ends_with_ssh
 from pytest_pveha.hooks.closing_summary import FAILED
@@ -34,10 +34,10 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.observe.site_facts.renewals import expiring, unknown_certificates
+from pytest_pveha.results.report import job_words, terminal
 from pytest_pveha.results.report.plan import not_granted
-from pytest_pveha.results.report.stored_run import StoredRun
+from pytest_pveha.results.report.stored_run import Notice, StoredRun
 from pytest_pveha.results.report.summary import summarise
-from pytest_pveha.results.report.terminal import summary_lines
 from pytest_pveha.results.report.verdict_values import read_verdict
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.crash_notice import running_notice, type_heal, unhealed_notice
@@ -67,7 +67,7 @@ from pytest_pveha.run.selection.targets import left_out
 from pytest_pveha.run.selection.waivers import expired
 from pytest_pveha.terms.purposes import ACCEPTANCE, PURPOSES, QUICK
 from pytest_pveha.terms.run_plan import Price, RunPlan
-from pytest_pveha.terms.words import clean
+from pytest_pveha.terms.words import as_sentence, clean
 
 KEPT = (pytest.ExitCode.INTERRUPTED, pytest.ExitCode.INTERNAL_ERROR, pytest.ExitCode.USAGE_ERROR)
 """pytest's exit codes that a verdict does not replace, unless the site is dirty."""
@@ -126,6 +126,7 @@ class RunSession:
         self._plan_refused = False
         self._renewals: list[str] = []
         """Warnings about the token, the consent and certificates."""
+        self._end = config.stash.setdefault(job.SESSION_END, job.SessionEnd())
         self._exit_reason = "finished"
         """Why pytest's loop has ended: finished, interrupted or internal error."""
         self._tests_began = False
@@ -141,6 +142,10 @@ class RunSession:
     @property
     def _run(self) -> Run | None:
         return self._config.stash.get(OPEN_RUN, None)
+
+    @property
+    def _fails_on(self) -> list[str]:
+        return self._config.getoption("--pveha-fail-on") or []
 
     # --- before the first test ---------------------------------------------------------------------------------
 
@@ -227,7 +232,7 @@ class RunSession:
             return
         why = running_notice(inventory) or why  # its fault may be why a node doesn't respond
         if not only_plans(session.config):
-            self._notify(inventory, "not proven", 6, [f"{inventory.name}: not proven: {clean(why)}"])
+            self._notify_not_proven(inventory, why)
         self._progress.prose(f"No test can begin: {clean(why)}.", "red")  # pytest's banner would hide the remedy
         pytest.exit("not proven. Nothing was touched.", returncode=6)
 
@@ -270,7 +275,7 @@ class RunSession:
         self._progress.prose(why, "red")  # pytest would put exclamation marks after a command
         for line in advice:
             self._progress.line(line, bold=True)
-        self._notify(inventory, "not proven", 6, [f"{inventory.name}: not proven: {clean(why)}", *map(clean, advice)])
+        self._notify_not_proven(inventory, why, *advice)
         pytest.exit("not proven: no consent grants this. Nothing was touched.", returncode=6)
 
     def _refuse_wider(self, asked: Plan, inventory: InventoryFile) -> None:
@@ -354,9 +359,11 @@ class RunSession:
         if not due.is_finished:
             self._progress.prose(incomplete_note)
         # no run opens, so warn here of an expiring token, consent or certificate
-        self._renewals = list(present.renewals)
-        if warnings := self._tell_renewals():
-            self._notify(inventory, "renewal", self._exit_code_with_renewals(0), warnings)
+        notices = self._end.notices = job_words.notices(self._fails_on, present.renewals)
+        self._entries.add_notices(notices)
+        if warnings := terminal.notices(notices):
+            self._progress.show(warnings)
+            self._notify(inventory, "renewal", job_words.exit_code_of(notices), [line.text for line in warnings])
 
     def _end_unproven(self, inventory: InventoryFile, why: str) -> NoReturn:
         """End the session without a run. If it answers for the record, JUnit has that as a failure."""
@@ -364,20 +371,14 @@ class RunSession:
             self._entries.add_open_record(clean(why))
         self._not_proven(inventory, why)
 
-    def _tell_renewals(self) -> list[str]:
-        """Print what somebody must renew, and return those lines."""
-        lines = [f"warning: {clean(warning)}" for warning in self._renewals]
-        for line in lines:
-            self._progress.prose(line, "yellow")
-        return lines
-
-    def _exit_code_with_renewals(self, exit_code: int) -> int:
-        fails = self._renewals and "renewal" in (self._config.getoption("--pveha-fail-on") or ())
-        return closing_summary.WARNED if fails and exit_code == 0 else exit_code
-
     def _not_proven(self, inventory: InventoryFile, why: str) -> NoReturn:
-        self._notify(inventory, "not proven", 6, [f"{inventory.name}: not proven: {clean(why)}"])
+        self._notify_not_proven(inventory, why)
         pytest.exit(f"not proven: {clean(why)}", returncode=6)
+
+    def _notify_not_proven(self, inventory: InventoryFile, why: str, *advice: str) -> None:
+        """Tell the job and the site's own command why no run was opened."""
+        self._end.why = "\n".join([as_sentence(why), *advice])
+        self._notify(inventory, "not proven", 6, [f"{inventory.name}: not proven: {clean(why)}", *map(clean, advice)])
 
     def _tell_plan(self, session: pytest.Session, tests: list[SuiteTest], inventory: InventoryFile) -> None:
         """Print what the tests would break, and note for the exit code whether the plan would be refused."""
@@ -426,8 +427,10 @@ class RunSession:
         with self._exiting_on_error(inventory):
             run_folder.choose_baseline(asked.history, destructive=asked.destructive)
             run_folder.approved = planner.approval(asked, tests)
+            job.before_the_run(self._config)
             run.open(asked, run_folder.approval)
         self._config.stash[OPEN_RUN] = run
+        self._end.folder = run.folder
         self._progress.follow(RunStatus(run))
         self._renewals = expiring(inventory, run.site)
         gc.freeze()  # modules and collected tests stay to the end, and searching them for garbage takes long
@@ -465,11 +468,12 @@ class RunSession:
         except SiteError as error:
             self._not_proven(inventory, str(error))
         except Unrecorded as error:
-            pytest.exit(
-                f"not proven: {error}. Nothing is broken that cannot be written down first, and nothing was: make room "
-                f"there, or name another place with --pveha-reports",
-                returncode=closing_summary.UNRECORDED,
+            why = (
+                f"{error}. Nothing is broken that cannot be written down first, and nothing was: make room there, or "
+                "name another place with --pveha-reports"
             )
+            self._end.why = as_sentence(why)
+            pytest.exit(f"not proven: {why}", returncode=closing_summary.UNRECORDED)
         except PvehaError as error:
             raise pytest.UsageError(str(error)) from None
 
@@ -518,7 +522,7 @@ class RunSession:
         if self._plan_refused and session.exitstatus == pytest.ExitCode.OK:
             session.exitstatus = FAILED
         if run is None or run_folder is None:
-            session.exitstatus = self._exit_code_with_renewals(session.exitstatus)
+            session.exitstatus = session.exitstatus or job_words.exit_code_of(self._end.notices)
             self._interruptions.release()
             if run_folder is not None:
                 run_folder.withdraw()
@@ -540,6 +544,7 @@ class RunSession:
             session.exitstatus = closing_summary.conclude_incomplete(
                 self._progress, run, self._verdict, str(error), heal_seals=run_folder.is_registered
             )
+            self._end.why = f"The run's evidence is incomplete: {error}. Make room, and then run `pveha heal`."
             word = "dirty" if session.exitstatus == closing_summary.DIRTY else "not proven"
             summary = [f"{run.declared.name}: {word}, and the record is incomplete: {clean(str(error))}"]
             self._notify(run.declared, word, session.exitstatus, summary, run.folder)
@@ -555,15 +560,15 @@ class RunSession:
         word = verdict.verdict
         gaps: list[str] = []
         if self._coming_record is not None:
-            record = FinalRecord.write(self._config, self._coming_record, progress)
+            record = self._end.record = FinalRecord.write(self._config, self._coming_record, progress)
             # the run was accepted, so the record decides
-            if session.exitstatus in (0, closing_summary.REGRESSION, closing_summary.WARNED):
+            if session.exitstatus in job_words.ACCEPTED:
                 session.exitstatus = record.exit_code or session.exitstatus
                 if record.written is not None and record.exit_code:
                     word = record.written.status.verdict
                     gaps = lacks(record.written.status)
         stored = StoredRun.read(verdict.to_json(), self._environment)
-        summary = [*map(clean, gaps), *self._tell_renewals(), *summary_lines(stored)]
+        summary = [*map(clean, gaps), *terminal.summary_lines(stored)]
         self._notify(run.declared, word, session.exitstatus, summary, run.folder)
         if record is not None and record.written is not None:
             if progress.verbose:
@@ -622,31 +627,36 @@ class RunSession:
             nights = nights_left(verdict, tests, planned, has_closed=has_closed)
         outlook = partial(closing_summary.outlook, self._progress, run, verdict, arguments, self._coming_record, nights)
         self._entries.add_verdict(read_verdict(verdict.to_json()))  # first, because the disk may be full
-        self._environment = run_folder.write(run, verdict, LiveClock().now().iso(), outlook)
-        stored = StoredRun.read(verdict.to_json(), self._environment)
+        self._environment = run_folder.write(
+            run, verdict, LiveClock().now().iso(), lambda: self._with_notices(outlook(), verdict, run_folder)
+        )
+        stored = self._end.run = StoredRun.read(verdict.to_json(), self._environment)
+        self._end.notices = stored.environment.notices
+        self._entries.add_notices(stored.environment.notices)
         if self._coming_record is not None and stored.completeness is not None:
             self._entries.add_record(stored.verdict, stored.completeness)
         summary = self._config.stash[closing_summary.SUMMARY] = summarise(stored)
         self._entries.add_summary(summary)
         # pytest's codes for an interruption or an error stay, unless the site is dirty
         if verdict.exit_code == closing_summary.DIRTY or session.exitstatus not in KEPT:
-            session.exitstatus = self._exit_code_with_renewals(self._exit_code(verdict, run_folder))
+            session.exitstatus = self._exit_code(verdict, stored.environment.notices)
         return verdict
 
-    def _exit_code(self, verdict: Verdict, run_folder: RunFolder) -> int:
-        """Return the verdict's exit code, unless other tests have failed or a warning must reach somebody."""
+    def _with_notices(self, outlook: dict[str, Any], verdict: Verdict, run_folder: RunFolder) -> dict[str, Any]:
+        """Return these keys of environment.json, and the notices that follow from them."""
+        run = StoredRun.read(verdict.to_json(), outlook | {"comparison": run_folder.comparison})
+        notices = job_words.notices(self._fails_on, self._renewals, run)
+        return outlook | {"notices": [notice.to_json() for notice in notices]}
+
+    def _exit_code(self, verdict: Verdict, notices: Sequence[Notice]) -> int:
+        """Return the verdict's exit code, unless other tests have failed or a notice must reach somebody."""
         if verdict.exit_code == closing_summary.DIRTY:
             return verdict.exit_code
         if self._outcomes.others_failed or self._selected.not_all_collected:
             return FAILED
-        fails_on = self._config.getoption("--pveha-fail-on") or ()
         if verdict.exit_code == 0 and verdict.unheard:  # we can't tell whether our restart has left a VM down
             return closing_summary.CANT_TELL
-        if verdict.exit_code == 0 and "regression" in fails_on and run_folder.is_regression:
-            return closing_summary.REGRESSION
-        if verdict.exit_code == 0 and "warning" in fails_on and verdict.warnings:
-            return closing_summary.WARNED
-        return verdict.exit_code
+        return verdict.exit_code or job_words.exit_code_of(notices)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_unconfigure(self) -> None:

@@ -1,6 +1,6 @@
 """Shows what is judged outside of pytest's tests in its summary, in JUnit and in pytest-html."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 import pytest
@@ -10,6 +10,7 @@ from pytest_html.basereport import BaseReport as HtmlWriter
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.results.report import junit
+from pytest_pveha.results.report.stored_run import Notice
 from pytest_pveha.results.report.summary import Summary
 from pytest_pveha.terms.completeness import Completeness
 
@@ -51,6 +52,9 @@ class VerdictEntries:
     def add_open_record(self, why: str) -> None:
         """Add the failure of a job that starts no run, although the record is incomplete."""
         self._add([junit.Entry(junit.RECORD, f"not proven: {why}")])
+
+    def add_notices(self, notices: Sequence[Notice]) -> None:
+        self._add(junit.entries_of_notices(notices))
 
     def add_summary(self, summary: Summary) -> None:
         """Give JUnit's test suite the beginning of page one as properties."""

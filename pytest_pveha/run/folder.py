@@ -118,11 +118,6 @@ class RunFolder(ResultFiles):
             raise UsageError("--pveha-fail-on regression needs an earlier run; leave out --pveha-baseline none")
         self.compare_with(history, wanted, destructive=destructive)
 
-    @property
-    def is_regression(self) -> bool:
-        """Whether the run is worse than its baseline."""
-        return self.comparison is not None and bool(self.comparison["regression"])
-
     def _gather(self, folder: Path) -> None:
         """Copy the reports that other plugins have written elsewhere into the run folder, with pytest-html's style."""
         for name, path in self._reports.items():

@@ -5,6 +5,7 @@
 // `sh` really runs in the workspace, with the `pveha` that is on the PATH. The exit code 200 stands for an aborted
 // build. 201 loses the agent: that step waits until a timeout ends it, and later steps on the agent fail.
 // The order of a declarative pipeline's sections is that of ModelInterpreter.groovy in pipeline-model-definition-plugin.
+// `catchError` and `retry` treat an abort as CatchErrorStep.java and RetryStepExecution.java of workflow-basic-steps-plugin do.
 import groovy.io.FileType
 import org.codehaus.groovy.control.CompilerConfiguration
 
@@ -25,7 +26,6 @@ class Section {
     def agent(Closure label) { parts.agent = label }
     def environment(Closure body) { parts.environment = body }
     def parameters(Closure body) { body() }
-    def when(Closure body) { parts.when = body }
     def steps(Closure body) { parts.work = body }
     def stages(Closure body) { parts.work = body }
     def post(Closure body) { parts.post = body }
@@ -46,35 +46,25 @@ abstract class Steps extends Script {
     // --- the declarative sections
     def pipeline(Closure body) {
         play(Section.of(body).parts)
-        println(failure ? 'failed' : "passed: ${currentBuild.description}")
+        println(failure ? 'failed' : currentBuild.result ?: 'stable')
     }
     def stage(String name, Closure body) { if (!failure) { play(Section.of(body).parts) } }
     def play(Map section) {
-        if (section.when && !section.when.call()) { return }
         if (section.agent && offline) {
             if (!timeouts) { println 'waits without end' }
             failure = new InterruptedException()
             return
         }
-        try {
-            if (section.environment) { Section.fill(new Variables(), section.environment) }
-        } catch (IOException error) {
-            failure = error
-            return
-        }
+        if (section.environment) { Section.fill(new Variables(), section.environment) }
         for (part in [section.work, section.post]) {
             try { part?.call() } catch (IOException | InterruptedException error) { failure = failure ?: error }
         }
     }
-    def always(Closure steps) { steps() }
     def unsuccessful(Closure steps) { if (failure || currentBuild.result) { steps() } }
-    def expression(Closure condition) { condition() }
     def script(Closure steps) { steps() }
-    def credentials(String name) { name == missing ? error("no credential ${name}") : "${workspace}/${name}" }
-    def string(Map about) { params[about.name] = about.defaultValue }
+    def string(Map about) { about.credentialsId ? about : params.put(about.name, about.defaultValue) }
     def booleanParam(Map about) { params[about.name] = about.defaultValue }
     def disableConcurrentBuilds() {}
-    def disableRestartFromStage() {}
     def skipDefaultCheckout() {}
     def logRotator(Map about) {}
     def buildDiscarder(rotator) {}
@@ -83,7 +73,30 @@ abstract class Steps extends Script {
     // --- the steps
     def getScm() { 'scm' }
     def deleteDir() { workspace.listFiles().each { it.directory ? it.deleteDir() : it.delete() } }
-    def checkout(what) {}
+    def checkout(what) { new File(workspace, params.INVENTORY).text = System.getenv('CHECKED_OUT') }
+    def file(Map about) { about }
+    def withCredentials(List bindings, Closure steps) {
+        if (missing in bindings*.credentialsId) { error("no credential ${missing}") }
+        bindings.each { env[it.variable] = it.credentialsId }
+        try { steps() } finally { bindings.each { env.remove(it.variable) } }
+    }
+    def catchError(Map about, Closure steps) {
+        try { steps() } catch (IOException | InterruptedException error) {
+            if (error instanceof InterruptedException && !about.catchInterruptions) { throw error }
+            currentBuild.result = 'failed'
+        }
+    }
+    def retry(int count, Closure steps) {
+        try { steps() } catch (IOException error) {
+            if (count == 1) { throw error }
+            retry(count - 1, steps)
+        }
+    }
+    def readFile(String name) { readFile(file: name) }
+    def readFile(Map about) {
+        needAgent()
+        new File(workspace, about.file as String).getText(about.encoding ?: 'US-ASCII')
+    }
     def sleep(int seconds) {}
     def timeout(Map about, Closure steps) {
         timeouts++
@@ -93,32 +106,26 @@ abstract class Steps extends Script {
     def sh(Map about) {
         needAgent()
         def builder = new ProcessBuilder('sh', '-ec', about.script as String).directory(workspace)
-        (env + [WORKSPACE: workspace]).each { name, value -> builder.environment()[name] = value as String }
-        def process = builder.redirectError(ProcessBuilder.Redirect.INHERIT).start()
-        def printed = process.inputStream.text
+        env.each { name, value -> builder.environment()[name] = value as String }
+        def process = builder.inheritIO().start()
         def code = process.waitFor()
-        def command = about.script =~ /pveha (\w+) /
-        if (command) { println command[0][1] }
         if (code == 200) { throw new InterruptedException() }
         if (code == 201) {
             lost = true
             if (!timeouts) { println 'waits without end' }
             needAgent()
         }
-        return about.returnStdout ? printed : code
+        return code
     }
     def needAgent() { if (lost) { throw new IOException('the agent is offline') } }
-    def matching(String folder, String patterns) {
-        def base = new File(workspace, folder).toPath()
-        def glob = base.fileSystem.getPathMatcher("glob:{${patterns.replace(' ', '')}}")
+    def junit(Map about) { println "junit: ${readFile(about.testResults).trim()}" }
+    def archiveArtifacts(Map about) {
+        def glob = workspace.toPath().fileSystem.getPathMatcher("glob:${workspace}/${about.artifacts}")
         def found = []
-        base.toFile().eachFileRecurse(FileType.FILES) { found << base.relativize(it.toPath()) }
-        found.findAll { glob.matches(it) }*.toString().sort()
+        workspace.eachFileRecurse(FileType.FILES) { if (glob.matches(it.toPath())) { found << it.name } }
+        println "archive: ${found.sort().join(' ')}"
     }
-    def junit(Map about) { println 'junit' }
-    def archiveArtifacts(Map about) { matching('', about.artifacts).each { println "archive: ${new File(it).name}" } }
-    def publishHTML(Map about) { matching(about.target.reportDir, about.target.reportFiles).each { println "link: ${it}" } }
-    def unstable(String why) { currentBuild.result = 'UNSTABLE' }
+    def unstable(String why) { currentBuild.result = currentBuild.result ?: 'unstable' }
     def error(String why) { throw new IOException(why) }
     def mail(Map about) { println "mail: ${about.subject} / ${about.body.readLines().find { it }}" }
 }

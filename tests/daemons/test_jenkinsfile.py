@@ -11,108 +11,51 @@ pytestmark = pytest.mark.daemons
 
 ROOT = Path(__file__).parents[2]
 PVEHA = """#!/bin/sh
-# Ends with the code in the variable of its command, and writes the folders that WRITES names.
-eval "code=\\${$1:-0}"
-sleep 0.05
-write() { mkdir -p "$REPORTS/prod/$1" && echo "$3" >"$REPORTS/prod/$1/$2"; }
-case "$1 $WRITES" in
-    run*journal*) write 2027-new journal.jsonl; write 2027-new report.html; write 2027-new summary.md "the summary" ;;
-esac
-[ "$1" != run ] || [ -z "$NIGHTS" ] || write 2027-new environment.json "  \\"nights_left\\": $NIGHTS,"
-case "$1 $WRITES" in
-    acceptance*unchanged) ;;
-    run*record* | acceptance*) write acceptance/2027-new acceptance.json; echo "what is lacking" ;;
-esac
-exit "$code"
+# Names its command and its secrets, leaves the folder of a job with STATUS, and ends with the code of its command.
+echo $1 $KEY $PVEHA_TOKEN_SECRET $PVEHA_BMC_PASSWORD
+mkdir -p pveha-job/pages && cd pveha-job
+echo "$STATUS" >status; echo "the subject" >subject.txt; echo "the text" >mail.txt; echo new >junit.xml
+: >pages/index.html
+eval "exit \\${$1:-0}"
 """
 """Stands in for the command; tests/simulated/cli/commands/test_job.py runs the real one."""
 
-RUN = ["archive: journal.jsonl", "archive: report.html", "archive: summary.md"]
-RECORD = ["archive: acceptance.json"]
-BOTH = ["junit", *RUN, *RECORD, "link: prod/2027-new/report.html"]
-WITH_NIGHTS = ["junit", "archive: environment.json", *BOTH[1:]]
-UNDER_WAY = "under way, nights left: 12"
-NOT_PROVEN = "not proven, or the record is incomplete"
-HEAL = "If a fault may still be active, run: pveha heal prod.yml"
-UNTOUCHED = "Nothing was touched. Correct that, and build the job again. The build has the log:"
-NO_CREDENTIAL = "not started, because the credential pveha-token, pveha-bmc or pveha-signing-key is missing"
-
-
-def mail(subject: str, first_line: str) -> str:
-    return f"mail: HA test of prod.yml: {subject} / {first_line}"
+RUN = "run pveha-signing-key pveha-token"
+HEAL = "heal pveha-signing-key pveha-token"
+KEPT = ["archive: index.html junit.xml mail.txt status subject.txt", "junit: new"]
+MAIL = "mail: the subject / the text"
+HEALED = "mail: the subject / The build has healed the cluster since this was written."
+NO_RESULT = (
+    "mail: HA test: the build has no result / Its log says why. "
+    "If the agent was lost during a test, run `pveha heal` with the inventory."
+)
+WITH_BMC = {"CHECKED_OUT": "password: env:PVEHA_BMC_PASSWORD"}
 
 
 @pytest.mark.parametrize(
     ("pveha", "noticed"),
     [
-        ({"WRITES": "journal record"}, ["run", *BOTH, "passed: accepted"]),
-        (
-            {"WRITES": "unchanged"},
-            ["run", "acceptance", "link: prod/acceptance/2026-old/acceptance.html", "passed: nothing was due"],
-        ),
-        ({"run": "1", "WRITES": "journal record"}, ["run", *BOTH, mail("REJECTED", "the summary"), "failed"]),
-        (
-            {"run": "9", "WRITES": "journal record"},
-            [
-                *("run", *BOTH),
-                mail("accepted, but worse than the last accepted run", "the summary"),
-                "passed: accepted, but worse than the last accepted run",
-            ],
-        ),
-        (
-            {"run": "6"},
-            ["run", "acceptance", *RECORD, mail("no test ran, and a person must act", "what is lacking"), "failed"],
-        ),
-        (
-            {"run": "6", "WRITES": "journal record", "NIGHTS": "12"},
-            ["run", *WITH_NIGHTS, mail(UNDER_WAY, "the summary"), f"passed: {UNDER_WAY}"],
-        ),
-        (
-            {"run": "6", "WRITES": "journal record", "NIGHTS": "0"},
-            ["run", *WITH_NIGHTS, mail(NOT_PROVEN, "the summary"), "failed"],
-        ),
-        (
-            {"run": "6", "acceptance": "1", "WRITES": "journal", "NIGHTS": "2"},
-            ["run", "acceptance", *WITH_NIGHTS, mail(NOT_PROVEN, "the summary"), "failed"],
-        ),
-        (
-            {"acceptance": "1"},
-            ["run", "acceptance", *RECORD, mail("no valid record (exit code 1)", "what is lacking"), "failed"],
-        ),
-        ({"missing": "pveha-bmc"}, [mail(NO_CREDENTIAL, UNTOUCHED), "failed"]),
-        (
-            {"missing": "pveha"},
-            [mail("not started, because the command pveha is not on the agent's PATH", UNTOUCHED), "failed"],
-        ),
-        (
-            {"run": "7", "WRITES": "journal"},
-            ["run", "acceptance", *BOTH, mail("THE SITE IS NOT HEALED", "the summary"), "failed"],
-        ),
-        (
-            {"run": "137", "WRITES": "journal"},
-            ["run", "heal", "acceptance", *BOTH, mail("did not finish (exit code 137)", "the summary"), "failed"],
-        ),
-        ({"run": "200"}, ["run", "heal", mail("did not finish, and the cluster is healed", HEAL), "failed"]),
-        ({"run": "200", "heal": "6"}, ["run", *["heal"] * 40, mail("THE SITE MAY NOT BE HEALED", HEAL), "failed"]),
-        ({"run": "201"}, ["run", mail("THE SITE MAY NOT BE HEALED", HEAL), "failed"]),
-        (
-            {"agent": "offline"},
-            [mail("not started, because no agent with the label pveha was free", UNTOUCHED), "failed"],
-        ),
+        ({"STATUS": "stable", "missing": "pveha-bmc"}, [RUN, *KEPT, "stable"]),
+        ({"STATUS": "unstable", "run": "9", **WITH_BMC}, [f"{RUN} pveha-bmc", *KEPT, MAIL, "unstable"]),
+        ({"STATUS": "failed", "run": "1"}, [RUN, *KEPT, MAIL, "failed"]),
+        ({"STATUS": "unfinished", "run": "200"}, [RUN, HEAL, *KEPT, HEALED, "failed"]),
+        ({"STATUS": "unfinished", "run": "137", "heal": "6"}, [RUN, *[HEAL] * 40, *KEPT, MAIL, "failed"]),
+        ({"STATUS": "unfinished", "run": "201"}, [RUN, NO_RESULT, "failed"]),
+        ({"missing": "pveha"}, [NO_RESULT, "failed"]),
+        ({"agent": "offline"}, [NO_RESULT, "failed"]),
     ],
+    ids=["no BMC", "unstable", "failed", "aborted", "killed", "agent lost", "no command", "no agent"],
 )
 def test_a_build_tells_what_it_did(tmp_path: Path, pveha: dict[str, str], noticed: list[str]) -> None:
-    """It archives no older run. What didn't end by itself is healed, and a person learns of each failure."""
+    """An earlier build's folder doesn't count. An unfinished job is healed, and a person learns of each failure."""
     java = shutil.which("java")
     if java is None or shutil.which("groovy") is None:
         pytest.skip("groovy and java are not installed: python3 tests/daemons/packages.py")
-    older = tmp_path / "pveha-reports" / "ha" / "prod" / "prod" / "2026-old"
-    record = older.parent / "acceptance" / older.name
-    for folder in (older, record, tmp_path / "bin", tmp_path / "workspace"):
-        folder.mkdir(parents=True)
-    (older / "journal.jsonl").touch()
-    (older / "environment.json").write_text('{"nights_left": 3}')
-    (record / "acceptance.html").touch()
+    earlier = tmp_path / "workspace" / "pveha-job"
+    earlier.mkdir(parents=True)
+    for name in ("status", "subject.txt", "mail.txt", "junit.xml"):
+        (earlier / name).write_text("stable")
+    (tmp_path / "bin").mkdir()
     if pveha.get("missing") != "pveha":
         (tmp_path / "bin" / "pveha").write_text(PVEHA)
         (tmp_path / "bin" / "pveha").chmod(0o755)
@@ -120,9 +63,11 @@ def test_a_build_tells_what_it_did(tmp_path: Path, pveha: dict[str, str], notice
     places = {
         "HOME": str(tmp_path),
         "JAVA_HOME": str(Path(java).resolve().parents[1]),
+        "JAVA_OPTS": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",  # for so short a program, that saves CPU time
         "PATH": os.pathsep.join([str(tmp_path / "bin"), *without_ours]),
+        "CHECKED_OUT": "nodes: {}",
     }
-    files = [Path(__file__).with_name("jenkins.groovy"), ROOT / "Jenkinsfile", tmp_path / "workspace"]
+    files = [Path(__file__).with_name("jenkins.groovy"), ROOT / "Jenkinsfile", earlier.parent]
     done = subprocess.run(
         ["groovy", *map(str, files), f"agent={pveha.get('agent')}", f"missing={pveha.get('missing')}"],
         env={**os.environ, **places, **pveha},

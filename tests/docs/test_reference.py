@@ -11,10 +11,11 @@ import pytest
 from docs.update_blocks import PASSED_ON
 from pytest_pveha.faults.catalogue import FAULTS, Faults
 from pytest_pveha.hooks import fixtures
-from pytest_pveha.hooks.closing_summary import REGRESSION, UNRECORDED, WARNED
+from pytest_pveha.hooks.closing_summary import UNRECORDED
 from pytest_pveha.inventory import load
 from pytest_pveha.observe.logs.bad_log_lines import HEADLINES
 from pytest_pveha.plugin import SCOPES
+from pytest_pveha.results.report.job_words import REGRESSION, WARNED
 from pytest_pveha.run.plan import PlacedGuest, PlanScene, plan
 from pytest_pveha.run.selection.site_needs import WORDS
 from pytest_pveha.run.site_checks import SiteChecks

@@ -1,6 +1,6 @@
 """A rejected or dirty site has a failure in pytest's summary, in JUnit and in pytest-html. An accepted one has none.
 
-An incomplete record counts as a failure, and is never accepted.
+An incomplete record counts as a failure, and is never accepted. So does what `--pveha-fail-on` names.
 """
 
 import html
@@ -13,6 +13,7 @@ from xml.etree import ElementTree
 from tests.oracle.violation import Violation
 
 _FAILED = ("rejected", "dirty")
+_BY_FAIL_ON = (9, 10)
 _NOT_PASSED = "failed|errors?|rejected|dirty|inconclusive|invalid|not proven"
 _COUNTS = re.compile(r"^(?:=+ )?((?:\d+ [a-z ]+(?:, )?)+|no tests ran) in [\d.]+s\b", re.MULTILINE)
 _COLOUR = re.compile(r"\x1b\[[\d;]*m")
@@ -30,7 +31,7 @@ def check(sealed: Collection[Path], exit_code: int, output: str) -> Iterator[Vio
         verdict = _json(run / "verdict.json")
         if verdict["scope"] == "watch":  # it runs without pytest
             continue
-        has_failed = verdict["verdict"] in _FAILED or record_has_failed
+        has_failed = verdict["verdict"] in _FAILED or record_has_failed or exit_code in _BY_FAIL_ON
         # pytest may also fail for a test of another project, which has no verdict
         is_accepted = verdict["verdict"].startswith("accepted") and not has_failed and exit_code != 1
         for place, shows_failure in _places(run, output if len(runs) == 1 else ""):

@@ -9,6 +9,8 @@ from pathlib import Path
 from pytest_pveha.terms.purposes import SCOPES
 lazy from pytest_pveha.cli.pytest_command import pytest_command, with_paths
 lazy from pytest_pveha.inventory import load
+lazy from pytest_pveha.results.report.job_folder import JobFolder
+lazy from pytest_pveha.results.report.job_words import not_begun
 lazy from pytest_pveha.run.selection.remaining_tests import TYPED
 
 _SHORT = {
@@ -20,6 +22,7 @@ _SHORT = {
     "--continue": ("RUN", "only the tests that weren't accepted in that run's folder"),
     "--reports": ("DIR", "where run folders go; default: reports"),
     "--signing-key": ("FILE", "the OpenSSH key that signs the evidence; default: the inventory's"),
+    "--job-folder": ("DIR", "for a scheduler: keep the record current, and leave status, mail, JUnit and pages there"),
 }
 """The options that pytest knows as ``--pveha-…``, with their values and meanings."""
 _IF_DUE = "--if-due"
@@ -54,7 +57,10 @@ def run(options: argparse.Namespace) -> int:
     if {"-h", "--help"} & {*options.pytest}:
         options.print_help()
         return 0
-    load(options.inventory)  # pytest would report its mistakes less clearly
+    if job_folder := _job_folder(options):  # pytest may not get as far as our plugin
+        JobFolder(job_folder).begin(not_begun(options.inventory))
+    else:
+        load(options.inventory)  # pytest would report its mistakes less clearly, but a job's mail needs them
     words = command(options)
     os.environ[TYPED] = shlex.join(["pveha", "run", str(options.inventory), *_arguments(options)])
     sys.stdout.flush()
@@ -66,12 +72,20 @@ def command(options: argparse.Namespace) -> list[str]:
     arguments = _arguments(options)
     return [
         *pytest_command(arguments),
+        *(["-p", "pytest_pveha.hooks.job_plugin"] if _job_folder(options) else []),
         "--no-header",
         f"--pveha-inventory={options.inventory.absolute()}",
         "-m",
         "destructive",
         *with_paths(arguments),
     ]
+
+
+def _job_folder(options: argparse.Namespace) -> Path | None:
+    parser = argparse.ArgumentParser(prog="pveha run", add_help=False, allow_abbrev=False)
+    parser.add_argument("--pveha-job-folder", dest="folder", metavar="DIR")
+    folder = parser.parse_known_args(_arguments(options))[0].folder
+    return Path(folder).expanduser() if folder else None
 
 
 def _arguments(options: argparse.Namespace) -> list[str]:

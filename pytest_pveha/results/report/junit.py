@@ -8,9 +8,11 @@ from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import Unproven, Verdict
 from pytest_pveha.judge.updated_versions import NODES_LEFT
 from pytest_pveha.results.report import result_texts
+from pytest_pveha.results.report.stored_run import Notice
 from pytest_pveha.results.report.verdict_values import read_test
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Completeness, State
+from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.updates import HARMFUL, PROVEN, STATES, UNPROVEN
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, RUN, is_test, worst
 
@@ -18,6 +20,8 @@ OURS = "pveha"
 """The class of the entries that are no tests of pytest."""
 RECORD = "record"
 """The name of the entry for the acceptance record."""
+JOB = "job"
+"""The name of the entry for a job's status."""
 PROPERTY = "pveha.verdict"
 RESULT = "pveha.result"
 MEASURED = "pveha.measured"
@@ -86,6 +90,24 @@ def entries_of_record(verdict: Verdict, completeness: Completeness) -> Iterator[
     yield _entry(read_test({"id": RECORD, "verdict": word, "reason": reason}), verdict)
 
 
+def entries_of_notices(notices: Sequence[Notice]) -> Iterator[Entry]:
+    """Yield a failure for each kind of notice that has an exit code."""
+    failing = [notice for notice in notices if notice.exit_code]
+    for kind, alike in grouped(failing, lambda notice: notice.kind).items():
+        yield Entry(kind, words.joined(*(notice.sentence for notice in alike)))
+
+
+def of_job(of_run: bytes, failure: str | None) -> bytes:
+    """Return the run's JUnit file with an entry for the job's status; only that entry if the run has no whole file."""
+    try:
+        suites = ElementTree.fromstring(of_run)
+    except ElementTree.ParseError:
+        suites = ElementTree.Element("testsuites")
+    suite = ElementTree.SubElement(suites, "testsuite", name=OURS)
+    _add_case(suite, Entry(JOB, failure), "failure")
+    return _as_file(suites, suite)
+
+
 def of_crashed_run(verdict: Verdict) -> bytes:
     """Return the JUnit file that pytest couldn't write. The tests that weren't proven are skipped."""
     suites = ElementTree.Element("testsuites")
@@ -98,6 +120,11 @@ def of_crashed_run(verdict: Verdict) -> bytes:
         others[RUN] = _entry_of_run(verdict)
     for entry in others.values():
         _add_case(suite, entry, "failure")
+    return _as_file(suites, suite)
+
+
+def _as_file(suites: ElementTree.Element, suite: ElementTree.Element) -> bytes:
+    """Count the cases of the suite that we have filled, and return the whole file."""
     for name, path in (("tests", "*"), ("failures", "*/failure"), ("errors", "*/error"), ("skipped", "*/skipped")):
         suite.set(name, str(len(suite.findall(path))))
     return bytes(ElementTree.tostring(suites, encoding="utf-8", xml_declaration=True))

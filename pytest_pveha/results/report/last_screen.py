@@ -103,6 +103,10 @@ def nights_left(run: StoredRun) -> list[Part]:
     return each(Need.ALWAYS, [text], "yellow")
 
 
+def notices(run: StoredRun) -> list[Part]:
+    return [Part(Need.ALWAYS, terminal.notices(run.environment.notices))]
+
+
 def measured(summary: Summary) -> Iterator[Part]:
     """Yield a row for each classic test, what that covers, and what it has cost production."""
     width = max((len(result_texts.for_a_test(row.word)) for row in summary.results), default=0)
@@ -194,7 +198,7 @@ def of_acceptance(run: StoredRun, record: Summary, *, evidence: Sequence[Part], 
         verdict_lines.append(verdict(of_this_run, of_this_run))
     elif not run.verdict.is_accepted and not of_this_run.causes and of_this_run.sentence != record.sentence:
         parts += each(Need.ALWAYS, [f"this run: {of_this_run.headline}"], terminal.colour(of_this_run.verdict))
-    parts += [*causes(of_this_run), *lost_services(run), *nights_left(run)]
+    parts += [*causes(of_this_run), *lost_services(run), *nights_left(run), *notices(run)]
     parts += each(Need.NOTES, terminal.remarks(run, with_comparison=False))
     parts.append(Part(Need.NOTES, [Styled(line) for line in terminal.comparison(run)]))
     if warned := warnings(run.verdict, {}):

@@ -20,6 +20,8 @@ def _lines(summary: Summary, more: Sequence[str]) -> Iterator[str]:
     if answer := summary.answer:
         yield from ("", words.joined(f"**{_text(answer.lead)}**", _text(answer.basis), _text(answer.limits)))
     yield from ("", _text(summary.explanation))
+    for notice in summary.notices:
+        yield from ("", f"**{_text(notice.sentence)}**")
     if summary.record:
         yield from ("", f"[Open the acceptance record.]({summary.record})")
     if summary.simulated:

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, ClassVar
 
 from pytest_pveha.judge.recovery import GuestRecovery, recoveries_of
 from pytest_pveha.judge.stored_verdict import Verdict
@@ -66,6 +66,25 @@ class StoredStep(Shape):
 
 
 @model
+class Notice(Shape):
+    """Something that needs a person, although it is no part of the verdict."""
+
+    REGRESSION: ClassVar[str] = "regression"
+    WARNING: ClassVar[str] = "warning"
+    RENEWAL: ClassVar[str] = "renewal"
+
+    kind: str = ""
+    """Its value of ``--pveha-fail-on``."""
+    text: str = ""
+    exit_code: int = 0
+    """What an accepted run exits with because of it; 0 unless ``--pveha-fail-on`` names it."""
+
+    @property
+    def sentence(self) -> str:
+        return words.as_sentence(self.text)
+
+
+@model
 class RecordedScenario(Shape):
     """A row of ``scenarios`` in acceptance.json."""
 
@@ -104,7 +123,8 @@ class Environment(Shape):
     answer: Answer | None = None
     """That record's answer for the owner."""
     nights_left: int = 0
-    """How many more nights the acceptance takes, if the run got ahead and then ran out of time. Jenkins reads it."""
+    """How many more nights the acceptance takes, if the run got ahead and then ran out of time."""
+    notices: Sequence[Notice] = ()
     rendered_again: str = ""
     controls: str = ""
     """``pveha report`` adds these two: when it rendered the run, and which law or standard to show."""

@@ -19,7 +19,7 @@ from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
 from pytest_pveha.results.report.key_figures import key_figures
 from pytest_pveha.results.report.owners_question import Answer, KnownSite, answer
 from pytest_pveha.results.report.result_texts import ResultRow
-from pytest_pveha.results.report.stored_run import Environment, StoredRun
+from pytest_pveha.results.report.stored_run import Environment, Notice, StoredRun
 from pytest_pveha.results.report.verdict_values import ClassicTest
 from pytest_pveha.results.report.warnings import main_warnings, warnings
 from pytest_pveha.results.report.without_ha_guests import HandOver
@@ -95,6 +95,7 @@ class Summary:
     limits: tuple[str, ...] = ()
     """The answer's limits as a list, on a record's first page."""
     change: BeforeAndAfter | None = None
+    notices: tuple[Notice, ...] = ()
 
     @property
     def title(self) -> str:
@@ -180,6 +181,7 @@ def summarise(run: StoredRun) -> Summary:
         acceptance=words.joined(how_complete(progress), still_open(progress)) if progress else "",
         record=run.environment.record,
         change=before_and_after(run),
+        notices=tuple(run.environment.notices),
     )
 
 

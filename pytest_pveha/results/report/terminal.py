@@ -10,7 +10,7 @@ from pytest_pveha.results.report import alerts, downtime, restores, result_texts
 from pytest_pveha.results.report.causes import VerdictReason
 from pytest_pveha.results.report.comparison_text import since
 from pytest_pveha.results.report.not_attempted import gaps
-from pytest_pveha.results.report.stored_run import StoredRun
+from pytest_pveha.results.report.stored_run import Notice, StoredRun
 from pytest_pveha.results.report.summary import Summary, summarise
 from pytest_pveha.results.report.warnings import main_warnings, warnings
 from pytest_pveha.terms import durations, words
@@ -112,7 +112,7 @@ def label(cause: VerdictReason) -> str:
 
 def ending(summary: Summary) -> list[Styled]:
     """Return what to do next, the owner's answer, and last the verdict."""
-    lines = []
+    lines = notices(summary.notices)
     for number, next_step in enumerate(summary.steps):
         lines += step(next_step, is_first=not number)
     if summary.answer is not None and summary.answer.lead not in summary.sentence:
@@ -120,6 +120,10 @@ def ending(summary: Summary) -> list[Styled]:
         if more := words.joined(summary.answer.basis, summary.answer.limits):
             lines.append(Styled(more))
     return [*_on_one_line(lines), verdict_line(summary)]
+
+
+def notices(found: Iterable[Notice]) -> list[Styled]:
+    return _on_one_line(Styled(f"warning: {notice.text}", "yellow") for notice in found)
 
 
 def step(next_step: NextStep, *, is_first: bool) -> list[Styled]:
@@ -201,9 +205,9 @@ def remarks(run: StoredRun, *, with_comparison: bool = True) -> list[str]:
 
 
 def comparison(run: StoredRun) -> list[str]:
-    """Return how the run compares with an earlier one, and below that what has changed since."""
+    """Return how the run compares with an earlier one, and below that what has changed since; unless a notice does."""
     compared = since(run.environment.comparison, run.verdict.verdict)
-    if compared is None:
+    if compared is None or any(notice.kind == Notice.REGRESSION for notice in run.environment.notices):
         return []
     return [f"{compared.sentence}.", f"  {compared.changes}."] if compared.changes else [f"{compared.sentence}."]
 

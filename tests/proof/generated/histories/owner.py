@@ -34,7 +34,7 @@ from tests.support.one_run import code_of_its_tests
 from tests.support.signer import vouched_for
 from tests.support.spared_site import WITHOUT_TRIALS
 
-PRESET = re.search(r"--preset (\w+)", JENKINS[0])[1]
+PRESET = re.search(r"--preset (\w+)", JENKINS)[1]
 JOB = ("run", SITE, "--preset", PRESET, "--if-due")
 INSTALL = ("sh", "-c", f"echo >> {UPDATES}")
 """The owner's command that updates one node."""

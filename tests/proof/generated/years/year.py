@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import date
-from string import Template
 
 from ruamel.yaml import YAML
 
@@ -27,7 +26,7 @@ from tests.proof.generated.histories.trials import try_failures
 from tests.proof.generated.years import releases, turnover
 from tests.proof.generated.years.agenda import FIRST_JOB, Event, events, pass_until
 from tests.proof.generated.years.costs import NEW_CONTAINER, NEW_EXCEPTION, Cost, cost_of
-from tests.simulated.cli.commands.job_commands import SYSTEMD
+from tests.simulated.cli.commands.job_commands import SYSTEMD, arguments
 from tests.support.lasting_site import SITE, lasting_site
 from tests.support.one_run import code_of_its_tests
 from tests.support.warm_start import Ended
@@ -36,8 +35,7 @@ SITES = {4: False, 39: False, 11: True}
 """The seeds of lived-in sites with three nodes, and whether their owners use ``pveha update``."""
 _JOB_WINDOW = "sat 22:00-04:00 Europe/Berlin"
 _UPDATE_WINDOW = "tue,sat 18:00-04:00 Europe/Berlin"
-_ENVIRONMENT = {"INVENTORY": SITE, "REPORTS": "reports", "OPTIONS": "--pveha-real-only"}
-_RUN, _RECORD = (shlex.split(Template(command).substitute(_ENVIRONMENT))[1:] for command in SYSTEMD)
+_JOB = arguments(SYSTEMD, INVENTORY=SITE, REPORTS="reports", OPTIONS="--pveha-real-only --if-due")
 _TAG = re.compile(r"pct\s+set\s+(\d+)\s+--tags\s+'?([\w;-]+)")
 
 
@@ -157,9 +155,9 @@ class Year(Owner):
         return code
 
     def weekly_job(self) -> None:
-        ran = self.type_run(*_RUN)
+        ran = self.type_run(*_JOB)
         self.jobs.append(self.runs[-1].spell)
-        self._see_to(ran, self.type(*_RECORD))
+        self._see_to(ran, self.type("acceptance", SITE))
 
     # what follows a command
 

@@ -1,35 +1,41 @@
 """The commands of the Jenkinsfile and of the systemd service, to be run without either."""
 
-import os
 import re
-import subprocess
-import sys
+import shlex
 from pathlib import Path
+from string import Template
+from xml.etree import ElementTree
 
-from tests.simulated.cli.commands.cli_kit import ROOT, Shell
+from tests.simulated.cli.commands.cli_kit import ROOT
 
-
-def commands_of(jenkinsfile: Path) -> list[str]:
-    """Return its commands for the run, the record and the heal."""
-    return re.findall(r"exitCode\('(.+?)'\)", jenkinsfile.read_text())
-
-
-JENKINS = commands_of(ROOT / "Jenkinsfile")
-SYSTEMD = re.findall(r"^Exec\w+=(.+)", (ROOT / "systemd" / "pveha.service").read_text(), re.MULTILINE)
-"""Run and record."""
+JENKINS, HEAL = re.findall(r"'(?:exec )?(pveha \w+ \".+?)'", (ROOT / "Jenkinsfile").read_text())
+(SYSTEMD,) = re.findall(r"^Exec\w+=(pveha .+)", (ROOT / "systemd" / "pveha.service").read_text(), re.MULTILINE)
+FOLDER = "pveha-job"
 
 
-def begin(shell: Shell, command: str, log: Path) -> subprocess.Popen[bytes]:
-    """Start the command without a terminal, and with buffered output."""
-    environment = {**shell.environment, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
-    environment.pop("PYTHONUNBUFFERED", None)
-    with log.open("ab") as file:
-        return subprocess.Popen(
-            ["sh", "-ec", command],
-            cwd=shell.place,
-            env=environment,
-            stdin=subprocess.DEVNULL,
-            stdout=file,
-            stderr=file,
-            start_new_session=True,
-        )
+def arguments(command: str, **variables: str) -> list[str]:
+    """Return the words after ``pveha``."""
+    return shlex.split(Template(command).substitute(variables))[1:]
+
+
+def status(place: Path) -> str:
+    return (place / FOLDER / "status").read_text().strip()
+
+
+def mail(place: Path) -> str:
+    """Return the subject, and below it the text."""
+    return (place / FOLDER / "subject.txt").read_text() + (place / FOLDER / "mail.txt").read_text()
+
+
+def failures(place: Path) -> list[str | None]:
+    """Return the names of the failed cases in the job's JUnit file."""
+    return [case.get("name") for case in ElementTree.parse(place / FOLDER / "junit.xml").iterfind(".//*[failure]")]
+
+
+def pages(place: Path) -> list[str]:
+    """Return the names of the job's pages, after checking that each of their links leads to one of its files."""
+    found = sorted((place / FOLDER / "pages").rglob("*.html"))
+    for page in found:
+        for link in re.findall(r'href="([^"#:]+)["#]', page.read_text()):
+            assert (page.parent / link).is_file(), f"{page} links to {link}"
+    return sorted(page.name for page in found)

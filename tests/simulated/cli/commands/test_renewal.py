@@ -9,6 +9,7 @@ import pytest
 from ruamel.yaml import YAML
 
 from tests.proof.generated.first_nights import LIMIT, signed
+from tests.simulated.cli.commands.job_commands import FOLDER, failures, pages, status
 from tests.simulated.cli.commands.test_one_run import lost_masters, small_site
 from tests.support.lasting_site import SITE, LastingSite, lasting_site
 from tests.support.one_run import gaps_of, init
@@ -53,12 +54,17 @@ def deaths(truth: list[dict[str, Any]]) -> list[tuple[str, str]]:
 
 def test_one_evacuation_serves_the_reboot_the_network_loss_and_the_cut_of_the_master(site: LastingSite) -> None:
     before = len(site.truth)
-    ended = site.type(*ACCEPTANCE, "--if-due", limit=LIMIT)
+    ended = site.type(*JOB, "--job-folder", FOLDER, limit=LIMIT)
     truth = site.truth[before:]
     assert (ended.returncode, gaps_of(site, ended)) == (0, set()), ended.output
     assert deaths(truth) == [("pve1", "reboot"), ("pve1", "watchdog"), ("pve1", "power off")]
     assert (lost_masters(truth), moves(truth), crashes(truth)) == (["pve1"], {101: 2}, [])
     assert stood_for(site) == {"pve1": [], "pve2": ["pve1"], "pve3": ["pve1"]}
+    assert (status(site.folder), failures(site.folder), pages(site.folder).count("report.html")) == ("stable", [], 2)
+
+    left = pages(site.folder)
+    idle = site.type(*JOB, "--job-folder", FOLDER, limit=LIMIT)
+    assert (idle.returncode, status(site.folder), pages(site.folder)) == (0, "stable", left), idle.output
 
 
 def test_a_whole_acceptance_can_still_be_ordered(site: LastingSite) -> None:
