@@ -26,7 +26,8 @@ def propose(source: Source, draft: Draft) -> None:
         replicable = [
             storage for storage in for_vm_disks if storage.replicable and (has_no_ha_guests or draft.get("replication"))
         ]
-        if not (usable := shared or replicable):
+        usable = shared or replicable
+        if has_no_ha_guests and not usable:  # beside HA guests, test guests can do without a disk
             draft.note("test_guests", line="left out, because no shared or replicated storage takes new disks of VMs")
             draft.note("test_guests", line="Without test guests, a run takes no node down while guests run.")
             return

@@ -5,6 +5,7 @@
 #                                                 "without WHAT" for each missing driver, and for "uefi";
 #                                                 only "machine WHAT" on a node that isn't amd64
 #   build IMAGE BYTES NAME ADDRESS GATEWAY PORT   needs guest_init.sh, guest_agent.pl and ledger.pl beside the image
+#   system FOLDER NAME ADDRESS GATEWAY PORT       writes "kernel" and "system.gz" for a guest without a disk; needs the same
 #   add-uefi IMAGE                                appends a partition from which OVMF boots, without Secure Boot
 #   container ARCHIVE                             builds a container's template; needs container_init.sh beside it
 #
@@ -13,6 +14,7 @@ use strict;
 use warnings;
 use File::Basename qw(basename dirname);
 use File::Path qw(remove_tree make_path);
+use IO::Handle;
 use POSIX ();
 
 $ENV{PATH} .= ':/usr/sbin:/usr/bin:/sbin:/bin';
@@ -168,16 +170,33 @@ sub boot_loader {
     return pack('a440 x6 a64 v', content("$GRUB/boot.img"), $partition, 0xaa55) . grub($work, $GRUB, 'biosdisk');
 }
 
+# Writes the kernel and the initramfs into $boot. Our programs are in $folder.
+sub store_system {
+    my ($folder, $boot, $settings, %more) = @_;
+    die "this node lacks $_\n" for missing();
+    my $version = kernel();
+    my %files = (system_files($folder, $version), '/settings' => join(',', @$settings) . "\n", %more);
+    store("$boot/system", initramfs(%files));
+    output('gzip', '-1', "$boot/system");
+    store("$boot/kernel", content("/boot/vmlinuz-$version"));
+}
+
+# The files must outlast a power cut of this node.
+sub system_without_disk {
+    my ($folder, @settings) = @_;
+    store_system($folder, $folder, \@settings, '/without-disk' => '');
+    for my $path ("$folder/kernel", "$folder/system.gz", $folder, dirname($folder)) {
+        my $file;
+        open $file, '<', $path and $file->sync or die "$path: $!\n";
+    }
+}
+
 sub build {
     my ($image, $bytes, @settings) = @_;
-    die "this node lacks $_\n" for missing();
-    my ($work, $version) = ("$image.parts", kernel());
+    my $work = "$image.parts";
     remove_tree($work);
     make_path("$work/disk/boot", "$work/disk/tmp");
-    my %files = (system_files(dirname($image), $version), '/settings' => join(',', @settings) . "\n");
-    store("$work/disk/boot/system", initramfs(%files));
-    output('gzip', '-1', "$work/disk/boot/system");
-    store("$work/disk/boot/kernel", content("/boot/vmlinuz-$version"));
+    store_system(dirname($image), "$work/disk/boot", \@settings);
     store($image, '');
     truncate $image, $bytes or die "$image: $!\n";
     # the features are listed, because the node's defaults may be newer than its GRUB
@@ -246,10 +265,12 @@ if ($verb eq 'check' && $machine ne 'x86_64') {
     print "kvm\n" if -c '/dev/kvm';
 } elsif ($verb eq 'build') {
     build(@ARGV);
+} elsif ($verb eq 'system') {
+    system_without_disk(@ARGV);
 } elsif ($verb eq 'add-uefi') {
     add_uefi(@ARGV);
 } elsif ($verb eq 'container') {
     container(@ARGV);
 } else {
-    die "expected check, build, add-uefi or container\n";
+    die "expected check, build, system, add-uefi or container\n";
 }

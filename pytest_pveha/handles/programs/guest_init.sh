@@ -1,8 +1,8 @@
 #!/bin/busybox sh
-# Process 1 of a test guest. Its disk is /var. If that can't be mounted, the kernel panics and boots again.
+# Process 1 of a test guest. Its disk, if it has one, is /var. If that can't be mounted, the kernel panics and boots again.
 # shellcheck shell=dash
 export PATH=/bin
-busybox mkdir -p /dev /proc /sys /tmp /var
+busybox mkdir -p /dev /proc /sys /tmp /var/tmp
 busybox mount -t proc proc /proc
 /bin/busybox --install -s /bin
 mount -t sysfs sysfs /sys
@@ -15,7 +15,7 @@ for module in /modules/*; do insmod "$module" 2>/dev/null; done
 rm -rf /modules
 
 tries=0
-until mount -t ext4 -o noatime,errors=remount-ro /dev/[sv]da1 /var 2>/dev/null; do
+until [ -e /without-disk ] || mount -t ext4 -o noatime,errors=remount-ro /dev/[sv]da1 /var 2>/dev/null; do
   tries=$((tries + 1))
   [ "$tries" -lt 600 ] || { echo "$name: the disk can't be mounted"; exit 1; }
   sleep 0.1

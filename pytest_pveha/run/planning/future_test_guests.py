@@ -57,7 +57,7 @@ def remaining(refusals: Sequence[Finding], scene: PlanScene, own: Sequence[OwnGu
 def homes_on(site: Site, own: Sequence[OwnGuest], storage: str) -> list[str]:
     """Return the nodes of the test guests whose disks are on that storage, or on a volume group above it."""
     defined = site.storages.defined()
-    return [guest.node for guest in own if storage in (guest.storage, defined[guest.storage].base)]
+    return [guest.node for guest in own if guest.has_disk and storage in (guest.storage, defined[guest.storage].base)]
 
 
 def armed_watchdogs(site: Site, scene: PlanScene, own: Sequence[OwnGuest]) -> Iterator[str]:

@@ -378,6 +378,8 @@ class Storages:
 
     def why_not(self, guest: Guest, node: Node) -> str | None:
         """Return why the node can't use the guest's disk, in PVE's words; None if it can."""
+        if guest.created and not guest.spec.disk_bytes and "-kernel " in (guest.config or {}).get("args", ""):
+            return None
         storage = self.of(guest)
         for needed in (storage, *self._further(guest)):
             if needed.served and not self.active(node, needed):

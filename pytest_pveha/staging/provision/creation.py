@@ -165,6 +165,9 @@ def _make(observer: Observer, batches: Sequence[Batch]) -> None:
     """Make each guest on its node, stopped."""
     site = observer.site
     goal = "the test guests are created"
+    if not batches[0].guest.has_disk:
+        _make_without_disks(observer, goal, batches)
+        return
     if not batches[0].guest.template:
         run_all(observer, goal, {batch: building(site, batch) for batch in batches})
         return
@@ -172,6 +175,22 @@ def _make(observer: Observer, batches: Sequence[Batch]) -> None:
     clones = {Batch(batch.guest, template.node, batch.run_id): _cloning(batch, template) for batch in batches}
     run_all(observer, goal, clones, at_once=1)  # a container's template is locked meanwhile
     run_all(observer, goal, {batch: _in_backups(site, batch.guest, batch.node, included=False) for batch in batches})
+
+
+def _make_without_disks(observer: Observer, goal: str, batches: Sequence[Batch]) -> None:
+    """Put each guest's system into the same folder on all nodes that may run it, and then create the guest."""
+    site = observer.site
+    builds = {}
+    creations = {}
+    for batch in batches:
+        guest = batch.guest
+        for node in guest.system_on:
+            disk_image.send_programs(site.nodes[node], batch.folder, site.clock.deadline(ASKING))
+            builds[replace(batch, node=node)] = disk_image.building_system(guest, batch.folder)
+        own = {"description": guest.mark(batch.run_id), "args": disk_image.booting_system(batch.folder)}
+        creations[batch] = [("qm", "create", guest.number, *flags(guest.settings | own))]
+    run_all(observer, goal, builds)
+    run_all(observer, goal, creations)
 
 
 def _with_volumes(site: Site, guest: OwnGuest) -> OwnGuest:

@@ -14,6 +14,8 @@ from pytest_pveha.terms.packages import Program
 
 _BUILDER: Final = "guest_disk.pl"
 _INSIDE: Final = ("guest_init.sh", "guest_agent.pl", "ledger.pl", "container_init.sh")
+_KERNEL_OPTIONS: Final = "quiet panic=5 kho=off"
+"""As ``guest_disk.pl`` gives them to GRUB."""
 _IN_A_PACKAGE: Final = re.compile(r"(\S+) \(package ([a-z0-9][a-z0-9+.-]+)\)")
 """How the builder names a missing part that can be installed."""
 
@@ -52,6 +54,19 @@ def send_programs(node: Node, folder: str, deadline: Deadline) -> None:
     """Put what ``building`` needs into that folder of the node."""
     for name in (_BUILDER, *_INSIDE):
         node.disk.write(f"{folder}/{name}", programs.text(name), deadline)
+
+
+def building_system(guest: OwnGuest, folder: str) -> list[tuple[str, ...]]:
+    """Return the commands that write the kernel and the initramfs of a VM without a disk into that folder."""
+    return [("perl", f"{folder}/{_BUILDER}", "system", folder, guest.name, guest.address, guest.gateway, str(PORT))]
+
+
+def booting_system(folder: str) -> str:
+    """Return the setting ``args`` with which a VM boots these files (QEMU's manual, "Direct Linux Boot").
+
+    Proxmox VE takes no file outside of its storages as a drive (qemu-server, QemuServer.pm, cleanup_drive_path).
+    """
+    return f"-kernel {folder}/kernel -initrd {folder}/system.gz -append '{_KERNEL_OPTIONS}'"
 
 
 def building(guest: OwnGuest, folder: str, image: str) -> list[tuple[str, ...]]:

@@ -20,7 +20,7 @@ from pytest_pveha.inventory.own_guests import OwnGuests
 from pytest_pveha.observe.ceph_facts.ceph_clients import ceph_storages
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.staging.provision import disk_image
-from pytest_pveha.staging.provision.own_guest import MIB, TAG
+from pytest_pveha.staging.provision.own_guest import MIB, NO_DISK, TAG
 from pytest_pveha.staging.provision.own_guest import OwnGuest as OwnGuest
 from pytest_pveha.staging.provision.ownership import LISTING, free_numbers
 from pytest_pveha.staging.provision.templates import Template, read_template
@@ -72,6 +72,7 @@ def lay_out(site: Site, nodes: Iterable[str], *, updating: bool = False) -> tupl
     """Return one guest on each of these nodes for each kind of storage that HA guests can use there.
 
     Local ZFS counts if the inventory has the block ``replication``. A node without such a storage gets none.
+    If the site has HA guests, but no such storage takes new disks of VMs, each node gets a guest without a disk.
     In a half upgraded cluster, each guest is kept to the nodes from which it can migrate home. That isn't needed
     while ``updating``, because an update tests a node only when it has the newest version.
 
@@ -101,17 +102,20 @@ def _lay_out(site: Site, block: OwnGuests, homes: Sequence[str], *, updating: bo
     placements = []
     for node in homes:
         placements += [(node, storage) for storage in _one_of_each_kind(site, node, usable[node], disks)]
-    if not placements:
+    if placements:
+        guests = _numbered_guests(site, placements, usable, template, disks)
+    else:
+        guests = _guests_without_disks(site, peers) if template is None and _takes_no_disk(site) else []
+    if not guests:
         where = ", ".join(homes)
         # the nodes' versions have ruled some of them out
         if any(peer_states != states for peer_states in peers.values()):
             where += " and on another node of that release, so finish the update first"
         raise refusal(NO_STORAGE, f"no shared or replicated storage for new disks is active on {where}")
-    guests = _numbered_guests(site, placements, usable, template, disks)
     facts = MoveFacts(site)
     guests = [_portable(guest, facts, guest.only_on or site.nodes.names) for guest in guests]
     require_memory(site, guests)
-    require_space(guests, states)
+    require_space([guest for guest in guests if guest.has_disk], states)
     return _connected(site, block, guests if template else _buildable(site, guests))
 
 
@@ -135,6 +139,26 @@ def _numbered_guests(
             raise refusal(BAD_TEMPLATE, f"template {template.sid} is on {template.node}, which lacks {storage.name}")
         guest = _plain_guest(number, node, storage, storage_nodes, members)
         guests.append(template.clone(guest) if template else _attached_alike(guest, disks))
+    return guests
+
+
+def _takes_no_disk(site: Site) -> bool:
+    """Return whether HA guests live where no VM can get a new disk, as on bare LUNs. An inactive storage is a fault."""
+    has_ha_guests = any(not guest.test_guest for guest in site.guests)
+    storages = site.storages.defined().values()
+    return has_ha_guests and not any(_fails_over(site, storage, "images") for storage in storages)
+
+
+def _guests_without_disks(site: Site, peers: Mapping[str, Collection[str]]) -> list[OwnGuest]:
+    """Return a VM for each home that has another node among its peers. It boots from files on each of them."""
+    members = site.cluster.membership().online.keys()
+    homes = [home for home in peers if len(peers[home]) > 1]
+    guests = []
+    for number, home in zip(numbers_for(site, [NO_DISK] * len(homes)), homes, strict=True):
+        nodes = tuple(peers[home])
+        only_on = () if members <= set(nodes) else nodes
+        sid = str(GuestId.vm(number))
+        guests.append(OwnGuest(sid, f"{TAG}-{number}", home, NO_DISK, size=0, only_on=only_on, system_on=nodes))
     return guests
 
 
@@ -167,10 +191,15 @@ def _usable(site: Site, states: States, template: Template | None) -> dict[Defin
     usable = {}
     for name, storage in site.storages.defined().items():
         active_on = tuple(node for node, state in states.items() if name in state and state[name].active)
-        fails_over = storage.shared or (storage.replicable and site.replica_age is not None)
-        if fails_over and storage.allocates and content in storage.content and len(active_on) > 1:
+        if _fails_over(site, storage, content) and len(active_on) > 1:
             usable[storage] = active_on
     return usable
+
+
+def _fails_over(site: Site, storage: Defined, content: str) -> bool:
+    """Return whether the storage takes a new disk of that content which other nodes can use."""
+    is_on_other_nodes = storage.shared or (storage.replicable and site.replica_age is not None)
+    return is_on_other_nodes and storage.allocates and content in storage.content
 
 
 def _disks(site: Site) -> list[_Disk]:
@@ -300,10 +329,11 @@ def _buildable(site: Site, guests: Sequence[OwnGuest]) -> list[OwnGuest]:
 
 def require_means(guests: Sequence[OwnGuest], means: Mapping[str, disk_image.NodeCapabilities]) -> None:
     for guest in guests:
-        if other := means[guest.node].other_architecture:
-            raise refusal(NOT_AMD64, f"test guests need amd64, but {guest.node} is {other}")
-        if lacks := means[guest.node].lacks:
-            raise refusal(NO_TOOL, f"{guest.node} can't build a test guest's disk, because it lacks {', '.join(lacks)}")
+        for node in guest.system_on or [guest.node]:
+            if other := means[node].other_architecture:
+                raise refusal(NOT_AMD64, f"test guests need amd64, but {node} is {other}")
+            if lacks := means[node].lacks:
+                raise refusal(NO_TOOL, f"{node} can't build a test guest's disk, because it lacks {', '.join(lacks)}")
 
 
 def _connected(site: Site, block: OwnGuests, guests: Sequence[OwnGuest]) -> tuple[OwnGuest, ...]:

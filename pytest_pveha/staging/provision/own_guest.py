@@ -16,6 +16,8 @@ PORT: Final = 7
 TAG: Final = "pveha-test"
 MARK: Final = "Test guest of pytest-pveha"
 """How the description of every run's test guests begins."""
+NO_DISK: Final = "no disk"
+"""What plans and journals name as the storage of a guest without one. No storage's id has a space."""
 CONTENT_FILE: Final = "/var/pveha-content"
 """The ``checksum_file`` for the restore of a test guest. vzdump leaves a container's /tmp and /var/tmp out."""
 
@@ -79,6 +81,12 @@ class OwnGuest:
     iothread: bool = False
     disk_format: str = ""
     """Of its boot disk; empty for the storage's default."""
+    system_on: tuple[str, ...] = ()
+    """If it has no disk: the nodes that each have its kernel and initramfs in a file."""
+
+    @property
+    def has_disk(self) -> bool:
+        return not self.system_on
 
     @property
     def number(self) -> str:
@@ -95,6 +103,8 @@ class OwnGuest:
     @property
     def storages(self) -> list[str]:
         """Those of its boot disk and of its further drives."""
+        if not self.has_disk:
+            return []
         return list(dict.fromkeys([self.storage, *(drive.partition(":")[0] for drive in self.extra_drives.values())]))
 
     def mark(self, run_id: str) -> str:
@@ -148,6 +158,8 @@ class OwnGuest:
         """
         if self.template:
             return {**self.inherited, **self.settings}
+        if not self.has_disk:
+            return self.settings
         if not self.is_vm:
             return {**self.settings, "rootfs": f"{self.storage}:vm-{self.number}-disk-0,size={self.size // MIB}M"}
         disk = f"{self.storage}:vm-{self.number}-disk-0,{self.drive_options},size={self.size // MIB}M"
@@ -175,7 +187,7 @@ class OwnGuest:
             probes.append(
                 Probe(icmp=IcmpProbe(host=host)) if self.template else Probe(tcp=TcpProbe(host=host, port=PORT))
             )
-        return Guest(id=self.sid, name=self.name, tier=tier, probes=tuple(probes), canary=True)
+        return Guest(id=self.sid, name=self.name, tier=tier, probes=tuple(probes), canary=self.has_disk)
 
     def to_json(self) -> dict[str, Any]:
         return {key: list(value) if isinstance(value, tuple) else value for key, value in asdict(self).items()}

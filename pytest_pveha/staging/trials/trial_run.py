@@ -69,7 +69,8 @@ class TrialRun:
     @property
     def our_disk_boots(self) -> bool:
         """Whether another test guest of the run has booted from our own disk. A template's clones have their own."""
-        return any(not made.guest.template for made in self._changes.of(Created) if made.sid not in self._guests)
+        others = [made.guest for made in self._changes.of(Created) if made.sid not in self._guests]
+        return any(guest.has_disk and not guest.template for guest in others)
 
     def reserve(self, guests: Sequence[OwnGuest]) -> None:
         """Record guests that are about to be made. Their volumes aren't recorded, because a migration renames them."""

@@ -12,7 +12,7 @@ from pytest_pveha.base.errors import HealFailed, PreflightRefused
 from pytest_pveha.faults.backup_restore import chosen, planned
 from pytest_pveha.handles.cluster.ha_homes import keepable
 from pytest_pveha.handles.guests.canary import Canary, parse
-from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.storage import shared_lvm
 from pytest_pveha.observe.condition import wait_until
@@ -25,7 +25,7 @@ from pytest_pveha.staging.provision.layout import OwnGuest, lay_out
 from pytest_pveha.staging.provision.own_guest import CONTENT_FILE
 from pytest_pveha.staging.provision.removal import remove
 from pytest_pveha.terms.finding import carried_by
-from tests.support import site_kit
+from tests.support import fake_site, site_kit
 from tests.support.provision_kit import RUN, ZFS, Played
 from tests.support.servers_kit import told
 
@@ -100,6 +100,24 @@ def test_guests_are_canaries_that_fail_over_and_leave_nothing(name: str) -> None
     assert not world.restores.purged
     played.after_act = lambda: pytest.fail("a second removal changed something")
     assert remove(played.observer, guests, RUN) == []
+
+
+def test_on_bare_luns_a_guest_without_a_disk_fails_over_and_leaves_nothing() -> None:
+    played = Played(storages=[{"name": "luns", "kind": "iscsi", "server": "10.99.8.8"}])
+    played.site.guests = Guests([fake_site.guest("vm:101")])
+    world = played.world
+    before = played.contents()
+    (guest,) = created(played, "pve1")
+    devices = played.site.cluster.hardware(guest.sid, "pve1")
+    assert (devices.drives, len(devices.all_paths), guest.entry("gold").canary) == ((), 2, False)
+    assert all(files.find(needed.path) for needed in devices.all_paths for files in world.files.values())
+
+    played.gate.kill("pve1")
+    played.gate.until(lambda: world.guest_of(guest.sid).answering)
+    played.gate.revive("pve1")
+    played.gate.play(300)
+    assert remove(played.observer, [guest], RUN) == []
+    assert played.contents() == before
 
 
 @pytest.mark.parametrize("defects", [[], ["writes-acknowledged-too-early"]])

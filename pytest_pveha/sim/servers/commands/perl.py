@@ -34,6 +34,10 @@ def _perl(call: Invocation) -> Result:
             case ["# pveha-guest-disk 1", "build", image, size, *_]:
                 files.write(image, size)
                 return Result(wait=1.5)
+            case ["# pveha-guest-disk 1", "system", folder, *_]:
+                files.write(f"{folder}/kernel", "")
+                files.write(f"{folder}/system.gz", "")
+                return Result(wait=1.0)
             case ["# pveha-batch 1", "start", folder, commands]:
                 return Batch(call, folder).start(json.loads(commands))
             case ["# pveha-batch 1", "state", folder]:
