@@ -174,6 +174,8 @@ def unseen_needs(
 
 def _unseen_network(guest: RecoveredGuest, trial: Trial, moves_to: str | None) -> Iterator[Finding]:
     """Yield a finding unless the guest's own probe shows its only network on its only recovery node."""
+    if trial.node:  # the gap is only there
+        guest = replace(guest, recovery_nodes=[node for node in guest.recovery_nodes if node == trial.node])
     seen_on = moves_to if guest.has_network_probe and not guest.has_several_networks else None
     if node := _other_than(guest, seen_on):
         finding = NOT_TRIED(guest.sid, trial.detail, need=f"network {trial.subject}", node=node)

@@ -67,7 +67,7 @@ class NetworkTrial(PlannedTrial):
                 "addresses there, set test_guests.avoid_bridges."
             )
         if self.remains:
-            risks.append(f"No trial covers {some([gap.subject for gap in self.remains], 6)}.")
+            risks.append(f"No trial covers {some(list(dict.fromkeys(gap.subject for gap in self.remains)), 6)}.")
         return risks
 
     @property

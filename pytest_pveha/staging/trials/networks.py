@@ -75,7 +75,7 @@ def networks_of(survey: TrialSurvey, announced: Collection[GuestNetwork] = ()) -
 
 
 def untried(survey: TrialSurvey, networks: Collection[GuestNetwork]) -> Iterator[Trial]:
-    """Yield the networks that we keep test guests out of, and the trunks that are too wide to try."""
+    """Yield the networks that we keep test guests out of, and the trunks that no trial can show."""
     for network in networks:
         if network.left_out and not network.is_shared:
             why = next(iter(network.left_out.values()))
@@ -86,6 +86,24 @@ def untried(survey: TrialSurvey, networks: Collection[GuestNetwork]) -> Iterator
                 name = f"{nic.link.bridge} VLANs {trunk[0]}-{trunk[-1]}"
                 why = f"the trunk of {sid} is too wide to try; name the VLANs that it uses in trunks="
                 yield Trial("network", name, "", Trial.UNKNOWN, (sid,), why)
+            if nic.trunks:
+                yield from _without_trunks(survey, sid, nic.link.bridge)
+
+
+def _without_trunks(survey: TrialSurvey, sid: str, bridge: str) -> Iterator[Trial]:
+    """Yield each node on which that bridge takes no NIC with ``trunks``, although tagged guests may work there.
+
+    Source: pve-common, Network.pm, tap_plug.
+    """
+    for node in survey.nodes:
+        wiring = survey.wiring[node]
+        if wiring.kind(bridge) == "bridge" and wiring.untagged_vlan(bridge) is None:
+            why = f"{bridge} isn't VLAN aware on {node}, so {sid} can't start there with `trunks`"
+            yield Trial("network", f"{bridge} trunk of {sid}", node, Trial.UNKNOWN, (sid,), _with_repair(why, bridge))
+
+
+def _with_repair(why: str, bridge: str) -> str:
+    return f"{why} (to avoid that, make {bridge} VLAN aware on all nodes)"
 
 
 def _counted_while_down(survey: TrialSurvey) -> set[str]:
@@ -198,10 +216,11 @@ class _Reading:
         if unknown := [name for name in avoided if not any(name in wired.links for wired in self._wiring.values())]:
             return f"test_guests.avoid_bridges names {unknown[0]}, which no node has; correct that name"
         if interface := wiring.cut_off_by(*link):
-            return f"a guest in this VLAN would cut off the interface {interface} of {node}"
+            return _with_repair(f"a guest in this VLAN would cut off the interface {interface} of {node}", link.bridge)
         # the bridge for the tag stays until the node reboots, so it would also harm a guest that comes later
         if wiring.would_divert(*link) and (sid := next(self._trunking(link), "")):
-            return f"{link.bridge} isn't VLAN aware, so a test guest would take this VLAN away from {sid}"
+            why = f"{link.bridge} isn't VLAN aware, so a test guest would take this VLAN away from {sid}"
+            return _with_repair(why, link.bridge)
         return ""
 
     def _trunking(self, link: NicLink) -> Iterator[str]:

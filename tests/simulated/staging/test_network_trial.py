@@ -318,7 +318,15 @@ def joined_networks(cluster):
 
 @pytest.mark.parametrize("others", [[], [tagged(103, "pve2")]])
 def test_no_test_guest_takes_a_vlan_away_from_a_trunk_on_a_plain_bridge(others):
-    assert joined_networks(Cluster(firewall("30"), *others)) == ({(VLAN, ""): "unknown"}, {PLAIN})
+    cannot_start = {("vmbr0 trunk of vm:102", node): "unknown" for node in NODES}
+    assert joined_networks(Cluster(firewall("30"), *others)) == ({(VLAN, ""): "unknown", **cannot_start}, {PLAIN})
+
+
+def test_tagged_guests_show_nothing_for_a_trunk_on_a_plain_bridge():
+    """With a tagged guest on each node, test guests may join the VLAN. Proxmox VE still refuses the trunk."""
+    tagged_guests = [tagged(110 + number, node) for number, node in enumerate(NODES)]
+    remains = Cluster(firewall("30"), *tagged_guests).plan().remains
+    assert {gap.node for gap in remains if gap.guests == ("vm:102",)} == set(NODES)
 
 
 @pytest.mark.parametrize(("avoided", "joined"), [("vmbr0", {"dmz"}), ("vmbr9", set())])

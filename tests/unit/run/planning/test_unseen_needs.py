@@ -32,6 +32,11 @@ def test_a_probe_shows_an_untried_network_only_where_its_guest_moves(has_probe, 
     assert found == ([] if is_seen else [(DB.sid, "network vmbr0 VLAN 3")])
 
 
+@pytest.mark.parametrize(("node", "is_named"), [("pve2", True), ("pve3", False)])
+def test_a_network_that_is_untried_on_one_node_counts_only_where_ha_starts_the_guest(node, is_named):
+    assert bool(needs([DB], untried=[replace(TRUNK, node=node)])) == is_named
+
+
 def test_a_probe_shows_none_of_several_networks():
     assert needs([replace(DB, has_several_networks=True)], "pve2", [TRUNK]) == [(DB.sid, "network vmbr0 VLAN 3")]
 
