@@ -237,14 +237,24 @@ def _is_whole(facts: RunFacts, verdict: Verdict) -> bool:
     return any("fault.inject" in fault.kinds for fault in facts.faults)
 
 
+def _with_further_copies(lines: list[Line]) -> set[str]:
+    """Return the restore tests for which, or for whose group, another guest's copy was restored."""
+    steps = {line.test for line, fault in of_kind(lines, FaultPlan) if line.test and fault.params.get("is_needed")}
+    return steps | {line.test for line, judged in of_kind(lines, EventLine) if line.test and judged.event in steps}
+
+
 def _seconds(lines: list[Line], tests: Iterable[JudgedTest]) -> dict[str, float]:
     """Return the seconds that each accepted or not applicable test took, from its first line to its last.
 
     An event, which is a fault that several tests share, gets an entry too if the first of those tests qualifies. Moves
     and trials that ran meanwhile are subtracted, because a plan adds their time itself.
+
+    A restore that had to restore further guests counts with any verdict. No plan foresees those, so the next window
+    would end too early again.
     """
     # a restore that was postponed has only skipped itself, which says nothing about its length
     qualifying = {test.id for test in tests if test.verdict in ("accepted", "not applicable")} - _postponed(lines)
+    qualifying |= _with_further_copies(lines)
     start_by_test: dict[str, int] = {}
     seconds: dict[str, float] = {}
     first_test_of_event: dict[str, str] = {}

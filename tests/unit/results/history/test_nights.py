@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from pytest_pveha.results.history.entry import _seconds
 from tests.support.journal_builder import TEST, Entry, chained, changed
 from tests.unit.results.history.test_coverage import a_run, of, sealed
 
@@ -28,6 +29,17 @@ def test_the_finished_tests_of_a_killed_run_count(tmp_path: Path) -> None:
         assert [proof.cell.subject for proof in found.proofs] == ["pve1"]
         assert TEST in found.accepted.keys() & found.tried.keys()
         assert (found.entries, found.uncounted) == ((), ())
+
+
+@pytest.mark.parametrize("is_needed", [False, True])
+def test_a_restore_that_was_cut_off_teaches_its_time_if_it_needed_further_copies(is_needed: bool) -> None:
+    entries = [
+        Entry("event", {"event": "copies", "guest": "vm:101"}, "restore"),
+        Entry("fault.plan", {"fault": "guest-restored-1", "params": {"is_needed": is_needed}}, "copies"),
+        Entry("test.close", {"outcome": "error"}, "copies"),
+        Entry("test.close", {"outcome": "error"}, "restore"),
+    ]
+    assert _seconds(chained(entries), []) == ({"restore": 3.0} if is_needed else {})
 
 
 def test_a_failure_is_remembered_until_its_test_is_accepted(tmp_path: Path) -> None:
