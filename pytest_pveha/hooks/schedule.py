@@ -1,6 +1,7 @@
 """Put the selected tests in their order, and have them pinned to the nodes that production leaves."""
 
 from collections.abc import Collection
+from dataclasses import replace
 from functools import cached_property
 
 from pytest_pveha.acceptance.next_update import record_needs
@@ -11,8 +12,9 @@ from pytest_pveha.hooks.site_look import SiteLook
 from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.run import approval
 from pytest_pveha.run.planning.pins import hits_production
+from pytest_pveha.run.planning.unseen_needs import untried_hardware
 from pytest_pveha.run.selection import acceptance
-from pytest_pveha.run.selection.copy_groups import in_groups, with_groups
+from pytest_pveha.run.selection.copy_groups import before_the_return, in_groups, stays_empty, with_groups
 from pytest_pveha.run.selection.first_night import first_night
 from pytest_pveha.run.selection.order import in_order
 from pytest_pveha.run.selection.result import Selection
@@ -48,6 +50,7 @@ class Schedule:
             selection = selection.with_tests(tests)
         if self._pinned.completes_record and self._given.inventory.may_group_copies and request.campaign is None:
             selection = selection.with_tests(in_groups(selection.tests, lambda: self._look.homes))
+            selection = self._with_lent_node(selection)
         self._pinned.fit_trials(selection.tests, lambda: self._passed_trials)
         return selection
 
@@ -58,6 +61,16 @@ class Schedule:
         due = with_groups(due)
         others = {test: why.NOT_DUE() for test in selection.tests if test not in due}
         return self.staged(selection.without("not selected", others))
+
+    def _with_lent_node(self, selection: Selection) -> Selection:
+        """Let the copies that fit nowhere else run on the last emptied node, before its guests return."""
+        staging = self._pinned.staging
+        node = staging.lendable_node
+        early = []
+        if stays_empty(selection.tests, node):
+            early = self._look.for_empty_node(selection.tests, node, untried_hardware(staging))
+        self._pinned.staging = replace(staging, lent_node=node if early else "")
+        return selection.with_tests(before_the_return(selection.tests, early)) if early else selection
 
     def _able_to_run(self, selection: Selection) -> Selection:
         """Leave out the tests that no night can take, so that these use up none of its time.

@@ -1,6 +1,6 @@
 """Reads the site and its record once, so that the session can choose its tests."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from functools import cached_property
 
@@ -18,7 +18,7 @@ from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.results.history import History, history
 from pytest_pveha.run.folder import given_key, reports
 from pytest_pveha.run.planning.estimate import seconds_of
-from pytest_pveha.run.planning.free_capacity import restores_without_room
+from pytest_pveha.run.planning.free_capacity import restores_for_empty_node, restores_without_room
 from pytest_pveha.run.planning.new_kernels import with_certain_new_kernel
 from pytest_pveha.run.planning.pace import Pace, read_pace
 from pytest_pveha.run.planning.targets import targets_asked
@@ -148,6 +148,13 @@ class SiteLook:
             with suppress(PvehaError):
                 return restores_without_room(self._inventory, restores, self._test_guests)
         return {}
+
+    def for_empty_node(self, tests: Sequence[SuiteTest], node: str, untried: Collection[str]) -> list[SuiteTest]:
+        """Return the restores whose copies fit only on that emptied node. ``untried`` boot on their recovery nodes."""
+        if self.may_connect:
+            with suppress(PvehaError):
+                return restores_for_empty_node(self._inventory, tests, node, untried)
+        return []
 
     def restore_seconds(self, sid: str) -> float:
         return self._pace.restores.get(sid, 0.0)

@@ -49,6 +49,8 @@ class Staging:
     """The nodes that have cables to try, in this run or in another; None if no trials were planned."""
     restores_last: bool = False
     """Whether restores follow the nodes' tests. The trials on which no fault relies then wait for them."""
+    lent_node: str = ""
+    """The last emptied node, if it stays empty for copies that fit nowhere else."""
     update: tuple[str, ...] = ()
     """What the plan says about the update that the run steers; nothing in any other run."""
     taken_over: TakenOver | None = None
@@ -73,6 +75,12 @@ class Staging:
     def creates_guests(self) -> bool:
         """Whether the run has test guests, for its tests or only in a trial."""
         return bool(self.guests or self.trials)
+
+    @property
+    def lendable_node(self) -> str:
+        """The last emptied node, unless a guest is shut down for it, or must join another member of its service."""
+        last = self.emptied[-1] if self.emptied and not self.update else None
+        return last.node if last and last.moves and not (last.shutdowns or last.crowded) else ""
 
     @property
     def continued_run(self) -> str | None:

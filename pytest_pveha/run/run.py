@@ -419,6 +419,8 @@ class Run:
             self._list_on_cluster()
         self._refuse_if_ended(only_restores=only_restores)
         self.observer.standstills.check()
+        if only_restores:
+            self.stage.return_unless_lent()
         self._permission.refuse_late(takes + self.stage.return_seconds)
         self.stage.return_for_backup(takes, self._permission.left)
         self.stage.enforce_downtime(takes)

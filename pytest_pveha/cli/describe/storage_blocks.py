@@ -1,6 +1,7 @@
 """Describe Ceph, shared storages, backups and replication."""
 
 import math
+from collections import Counter
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from itertools import chain
@@ -25,7 +26,7 @@ from pytest_pveha.terms.guest_id import GuestId
 _ROOMS = ("room", "datacenter", "rack")
 """Buckets of Ceph's CRUSH map that are failure domains above hosts, in the order to look for them."""
 COPIES = 100
-"""Guest numbers to reserve for restored copies."""
+"""The fewest guest numbers to reserve for restored copies."""
 
 
 def ceph(source: Source, draft: Draft) -> None:
@@ -150,7 +151,9 @@ def free_range(source: Source, least: int, count: int, besides: Collection[int] 
 
 def restores_onto(source: Source, draft: Draft, onto: Defined | None) -> None:
     """Describe restores to that storage, or else to each guest's own."""
-    draft.put("backup", "restore", "ids", value=free_range(source, 9000, COPIES), guess="free numbers")
+    ha_guests = Counter(source.guests[sid].node for sid in source.tested())
+    count = max(COPIES, 2 * max(ha_guests.values(), default=0))  # a node's copies, and those that they need
+    draft.put("backup", "restore", "ids", value=free_range(source, 9000, count), guess="free numbers")
     if onto is not None:
         draft.put("backup", "restore", "storage", value=onto.name, guess="it takes disks like those of HA guests")
     draft.note("objectives", line="restores are only timed; to promise a limit, add a line such as `restore_rto: 4 h`")

@@ -1,6 +1,6 @@
 """Ask whether the site has room for a run: for the guests of an emptied node, and for a restored copy."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -26,6 +26,7 @@ from pytest_pveha.run.planning.prerequisites import granted_faults, refusing_som
 from pytest_pveha.run.read_only import unrecorded_observer, visited
 from pytest_pveha.run.selection.copy_groups import FIXTURE
 from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.scenario.copy_groups.group_capacity import needs_empty_node
 from pytest_pveha.scenario.copy_groups.restore_speed import AT_ONCE
 from pytest_pveha.scenario.footprint import Risk, loses_a_node
 from pytest_pveha.scenario.takeover_steps import takeover_steps
@@ -127,11 +128,36 @@ def restores_without_room(
     return lacking
 
 
-def room_for_groups(inventory: InventoryFile, site: Site, tests: Sequence[SuiteTest]) -> list[str]:
+def restores_for_empty_node(
+    inventory: InventoryFile, tests: Sequence[SuiteTest], node: str, on_recovery_node: Collection[str]
+) -> list[SuiteTest]:
+    """Return the last restores whose groups fit only on that node while it is empty. Raises PvehaError.
+
+    Nobody knows how long a group takes, so there are none if a backup job of that node alone could miss its guests.
+    """
+    restore = inventory.model.backup.restore if inventory.model.backup else None
+    groups = dict.fromkeys(test.group for test in tests if test.group and test.pin.all_at_home)
+    if restore is None or restore.node or not (groups and inventory.may_connect_copies):
+        return []
+    found: list[SuiteTest] = []
+    with visited(inventory) as site, one_pass(site.clock):
+        observer = unrecorded_observer(site)
+        for group in groups:
+            if needs_empty_node(observer, [test.footprint.guest for test in group], on_recovery_node, node):
+                found += group
+        return [] if found and any(job.node == node for job in site.cluster.backup_jobs()) else found
+
+
+def room_for_groups(inventory: InventoryFile, site: Site, tests: Sequence[SuiteTest], lent_node: str) -> list[str]:
     """Return what the approver must know about restored copies that run together."""
     groups = dict.fromkeys(test.group for test in tests if len(test.group) > 1)
     restore = site.backups.block.restore if site.backups is not None else None
     lines = []
+    if lent_node:
+        lines.append(
+            f"The guests of {lent_node} return only after the first restores, whose copies need its memory. "
+            "The copies give way if HA needs it."
+        )
     if restore is not None and restore.storage is None:
         lines += _own_storages(site, restore, tests)
     if groups and restore is not None:
@@ -149,7 +175,7 @@ def room_for_groups(inventory: InventoryFile, site: Site, tests: Sequence[SuiteT
         )
     restored = {test.footprint.guest for test in tests if FIXTURE in test.fixtures}
     if inventory.may_group_copies and any(sid not in inventory.own_ids for sid in restored):
-        lines.append("If a copy needs other guests, their copies join it. That adds about 10 min.")
+        lines.append("If a copy needs other guests, their copies join it. That adds their restores, and about 10 min.")
     return lines
 
 

@@ -184,7 +184,7 @@ class PlanSurvey:
         findings.risks += unseen(observer, self._staging.emptied)
         findings.risks += shared_link(observer, self._staging.emptied)
         findings.risks += risks_of(site, self._staging)
-        findings.risks += room_for_groups(self._inventory, site, self._tests)
+        findings.risks += room_for_groups(self._inventory, site, self._tests, self._staging.lent_node)
         if any("standby_drill" in test.params for test in self._tests):
             findings.risks += room_for_drill(self._inventory, site)
         if not self._inventory.simulated:

@@ -621,6 +621,15 @@ class Stage:
 
     # --- bringing production home ----------------------------------------------------------------------------------
 
+    def return_unless_lent(self) -> None:
+        """Before a restore that was planned for an empty node, bring production home unless all has gone as planned."""
+        evacuation = self._evacuation
+        if evacuation is None or not self._staging.lent_node:
+            return
+        is_as_planned = evacuation.node == self._staging.lent_node and not evacuation.shutdowns
+        if not (is_as_planned and self._tests_have_passed) or self.harm or self._moves.shaken:
+            self._return_between_tests()
+
     def return_for_backup(self, takes: float, left: float | None) -> None:
         """Bring production home if a backup job of the emptied node alone would miss it during the next test.
 

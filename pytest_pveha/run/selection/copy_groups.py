@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final
 
-from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
 
 FIXTURE: Final = "copy_of"
 
@@ -32,6 +32,21 @@ def with_groups(tests: Iterable[SuiteTest]) -> list[SuiteTest]:
     for test in tests:
         whole |= dict.fromkeys(test.group or [test])
     return list(whole)
+
+
+def stays_empty(tests: Sequence[SuiteTest], node: str) -> bool:
+    """Return whether the last test that hits a node has emptied this one."""
+    last = next((test.pin for test in reversed(tests) if test.pin.node), Pin())
+    return last.emptied and last.node == node and not last.refused
+
+
+def before_the_return(tests: Sequence[SuiteTest], early: Collection[SuiteTest]) -> list[SuiteTest]:
+    """Return the tests with these restores before the first for which production returns, and unpin them."""
+    returns_at = next(place for place, test in enumerate(tests) if test.pin.all_at_home)
+    late = tests[returns_at:]
+    for test in early:
+        test.pin = Pin()
+    return [*tests[:returns_at], *sorted(late, key=lambda test: test not in early)]
 
 
 def with_neighbours(sids: Collection[str], homes: Mapping[str, str | None]) -> frozenset[str]:

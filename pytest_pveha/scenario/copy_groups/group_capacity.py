@@ -1,6 +1,7 @@
 """Where a group of copies runs, and how many of them fit there."""
 
-from collections.abc import Collection, Sequence
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final, NamedTuple
@@ -9,6 +10,7 @@ from pytest_pveha.base.errors import SiteError
 from pytest_pveha.base.passes import one_pass
 from pytest_pveha.faults.backup_restore import Choice, recovery_nodes
 from pytest_pveha.faults.safety.objections.backups import NEARFULL
+from pytest_pveha.handles.backup.closed_network import connected_nics
 from pytest_pveha.handles.backup.isolation import new_volumes
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.site import Site
@@ -89,10 +91,15 @@ class _Merit(NamedTuple):
     """How well a node suits a group. The highest wins."""
 
     guests: int
+    has_room: bool
+    """Whether all their copies fit there at once."""
     own_space: int
     """A needed copy can do with less memory, but not with less space."""
     is_another_node: bool
     free_memory: int
+
+
+_NO_MERIT: Final = _Merit(0, has_room=False, own_space=0, is_another_node=False, free_memory=0)
 
 
 def node_for(observer: Observer, guests: Sequence[Guest], on_recovery_node: Collection[str]) -> tuple[str, list[Guest]]:
@@ -102,18 +109,32 @@ def node_for(observer: Observer, guests: Sequence[Guest], on_recovery_node: Coll
     """
     with suppress(SiteError), one_pass(observer.site.clock):
         places = _Places(observer, on_recovery_node)
-        allowed = {guest.sid: places.of(guest.sid) for guest in guests}
-        free = free_memory(observer.site.memory())
-        homes = {places.state.running.get(guest.sid) for guest in guests}
-
-        def merit(node: str) -> _Merit:
-            count = sum(node in nodes for nodes in allowed.values())
-            return _Merit(count, places.own_space(node), node not in homes, free.get(node, 0))
-
-        if candidates := sorted(set[str]().union(*allowed.values())):
-            node = max(candidates, key=merit)
-            return node, [guest for guest in guests if node in allowed[guest.sid]]
+        if merits := places.merits([guest.sid for guest in guests], free_memory(observer.site.memory())):
+            node = max(merits, key=merits.__getitem__)
+            return node, [guest for guest in guests if node in places.of(guest.sid)]
     return "", [guests[0]]
+
+
+def needs_empty_node(observer: Observer, sids: Sequence[str], on_recovery_node: Collection[str], node: str) -> bool:
+    """Return whether the group's node would lack the room today, and that node would get the group while it is empty.
+
+    A failover may need that node's memory, so each copy must have the closed network whose program makes it give way.
+    Raises SiteError.
+    """
+    places = _Places(observer, on_recovery_node)
+    state = places.state
+    free = free_memory(state.memory)
+    if sum(state.guests[sid].memory for sid in sids if sid in state.guests) <= min(free.values(), default=0):
+        return False
+    if not all((hardware := state.hardware(sid)) and connected_nics(hardware.config) for sid in sids):
+        return False
+    if max(places.merits(sids, free).values(), default=_NO_MERIT).has_room or node not in state.memory:
+        return False
+    total, used = state.memory[node]
+    of_guests = sum(state.guests[sid].used for sid, home in state.running.items() if home == node)
+    when_empty = places.merits(sids, free | free_memory({node: (total, max(0, used - of_guests))}))
+    merit = when_empty.get(node, _NO_MERIT)
+    return merit.has_room and merit == max(when_empty.values())
 
 
 class _Places:
@@ -123,6 +144,19 @@ class _Places:
         self._on_recovery_node = on_recovery_node
         self.state = ClusterState.of_pass(observer.site)
         self._space_by_storage: dict[str, dict[str, int]] = {}
+
+    def merits(self, sids: Sequence[str], free: Mapping[str, int]) -> dict[str, _Merit]:
+        """Return each node on which a copy of one of these guests may run, given the nodes' free memory."""
+        allowed = {sid: self.of(sid) for sid in sids}
+        homes = {self.state.running.get(sid) for sid in sids}
+        merits = {}
+        for node in sorted(set[str]().union(*allowed.values())):
+            coming = [sid for sid in sids if node in allowed[sid]]
+            memory = free.get(node, 0)
+            has_memory = sum(self.state.guests[sid].memory for sid in coming) <= memory
+            has_room = has_memory and self._has_space(coming, node)
+            merits[node] = _Merit(len(coming), has_room, self._own_space(node), node not in homes, memory)
+        return merits
 
     def of(self, sid: str) -> set[str]:
         """Return the nodes that have the storage for the guest's copy, and on which HA may run the guest."""
@@ -138,9 +172,21 @@ class _Places:
             return nodes & recovery_nodes(self._observer, self.state, sid)[:1]
         return nodes & self.state.ha.candidates.get(sid, nodes)
 
-    def own_space(self, node: str) -> int:
-        """Return the free bytes of the node's local storages, for the guests that ``of`` was asked about."""
+    def _own_space(self, node: str) -> int:
+        """Return the bytes that copies may take of the node's local storages, for the guests that ``of`` knows."""
         return sum(space.get(node, 0) for space in self._space_by_storage.values())
+
+    def _has_space(self, sids: Sequence[str], node: str) -> bool:
+        """Return whether the node's local storages take these guests' disks. Shared ones are the same everywhere."""
+        sizes = Counter[str]()
+        for sid in sids:
+            storage = self._storage_of(sid)
+            if self._is_local(storage) and (hardware := self.state.hardware(sid)):
+                sizes[storage] += sum(new_volumes(hardware.config, hardware.config))
+        return all(size < self._space_by_storage[storage][node] for storage, size in sizes.items())
+
+    def _is_local(self, storage: str) -> bool:
+        return storage in self.state.storages and not self.state.storages[storage].shared
 
     def _storage_of(self, sid: str) -> str:
         assert self._site.backups is not None
@@ -154,10 +200,10 @@ class _Places:
         backups = self._site.backups
         assert backups is not None
         space = {}
-        is_local = storage in self.state.storages and not self.state.storages[storage].shared
+        is_local = self._is_local(storage)
         for node in set(self.state.online).intersection(self._site.nodes.names):
             with suppress(SiteError):  # the node lacks one of the storages
                 usage = backups.room(storage, node)
                 if usage.active and backups.room(backups.block.storage, node).active:
-                    space[node] = usage.total - usage.used if is_local else 0
+                    space[node] = round(NEARFULL * usage.total) - usage.used if is_local else 0
         return space

@@ -52,7 +52,7 @@ def local(vmid, **more):
 class Night:
     """The site with its test guest, before anything has moved."""
 
-    def __init__(self, *guests, config=None, blocks=None, downtime=3600, announces=True, watched=(), **spec):
+    def __init__(self, *guests, config=None, blocks=None, downtime=3600, announces=True, watched=(), lent="", **spec):
         played = Played(guests=[guest(101, node="pve1", ha=True), *guests], **spec)
         self.played = played
         self.world = played.world
@@ -74,7 +74,7 @@ class Night:
         self.inventory = inventory = replace(inventory, own=tuple(one.entry("gold") for one in own))
         planned = Evacuations(inventory, self.site, own, allowed=None if announces else Allowance()).of(HOME)
         journal = SimpleNamespace(test=None, lines=self.lines, write_for=lambda _, *line: self._write(*line))
-        staging = Staging(own, emptied=(planned,))
+        staging = Staging(own, emptied=(planned,), lent_node=lent)
         self.stage = Stage(inventory, staging, self.changes, journal, lambda: self.stop, lambda *_: None)
         self.stage._measured = lambda *_: nullcontext()
         self.stage.limit_downtime(plan_kit.downtime(planned.guests, downtime))
