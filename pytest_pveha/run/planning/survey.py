@@ -29,7 +29,7 @@ from pytest_pveha.run.planning.new_kernels import KernelChange, kernel_change
 from pytest_pveha.run.planning.notices import (
     avoided_nodes,
     backups_to_wait_for,
-    changed_by_a_boot,
+    left_stopped_by_a_boot,
     next_backup,
     replication_mails,
     services_not_enabled,
@@ -175,11 +175,7 @@ class PlanSurvey:
         findings.notices += replication_mails(observer, self._tests)
         findings.notices += renewals(self._inventory, site)
         if any(test.footprint.may_boot for test in self._tests):
-            boot = changed_by_a_boot(site)
-            if boot.risk:
-                findings.risks.append(boot.risk)
-            if boot.remark:
-                findings.remarks.append(boot.remark)
+            findings.remarks += left_stopped_by_a_boot(site)
         findings.risks += armed_watchdogs(site, findings.scene, self._staging.guests)
         findings.risks += unseen(observer, self._staging.emptied)
         findings.risks += shared_link(observer, self._staging.emptied)

@@ -11,7 +11,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.agent_locks import FREE_WITHIN, nodes_can_start
 from pytest_pveha.observe.state.at_the_end import compare
 from pytest_pveha.observe.state.snapshot import Snapshot, take, with_settings
-from pytest_pveha.run.planning.notices import changed_by_a_boot
+from pytest_pveha.run.planning.notices import left_stopped_by_a_boot
 from pytest_pveha.staging.healing.guests_without_ha import GuestsWithoutHa
 from pytest_pveha.staging.healing.site_as_found import heal_site
 from tests.support.site_kit import site
@@ -89,10 +89,10 @@ def test_a_migration_home_may_last_longer_than_the_site_may_settle(monkeypatch: 
         assert task.took > 800
 
 
-def test_the_plan_names_the_guests_that_a_boot_changes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_plan_names_the_guests_that_a_boot_leaves_stopped(monkeypatch: pytest.MonkeyPatch) -> None:
     with site(monkeypatch, guests=[BY_HAND, RETIRED, *USUAL]) as observer:
-        named = [line.rpartition(": ")[2] for line in changed_by_a_boot(observer.site)]
-        assert named == ["vm:201 on pve2", "vm:202 on pve2"]
+        named = [line.rpartition(": ")[2] for line in left_stopped_by_a_boot(observer.site)]
+        assert named == ["vm:201 on pve2"]
 
 
 @pytest.mark.slow
