@@ -449,6 +449,12 @@ class Progress:
         """The seconds that it would take to bring production home."""
         return self._status.run.stage.return_seconds if self._status is not None else 0.0
 
+    @property
+    def _test_ends(self) -> float:
+        """When the present test has ended at the earliest, by its waits (site seconds); 0 if they don't tell."""
+        ends = self._status.run.observer.expected_ends.values() if self._status is not None else ()
+        return max(ends, default=0) / SECOND
+
     def _print_verbose(self, now: float, waiting_for: str, saw: str) -> None:
         """Print each new step, and once a minute what has not changed."""
         if waiting_for == self._waiting_for and now - self._printed_at < REPEAT:
@@ -505,7 +511,7 @@ class Progress:
         site_start, real_start = self._first_test_at or (now, 0.0)
         if now - site_start < _MEASURE_PACE:
             return place
-        site_seconds = self._time_left.seconds(now, 0.0 if self._ended else self._owed)
+        site_seconds = self._time_left.seconds(now, 0.0 if self._ended else self._owed, self._test_ends)
         seconds = site_seconds * (self._real() - real_start) / (now - site_start)
         step = 60 if seconds >= 55 else 5  # only a simulated site is that fast
         return f"{place}, about {length(max(1, round(seconds / step)) * step)} left"

@@ -39,8 +39,12 @@ class TimeLeft:
         self._owed_at_first = owed
         self.ahead = max(0.0, self.ahead - expected)
 
-    def seconds(self, now: float, owed: float) -> float:
-        """Return the seconds until the run ends. A test that outlasts its estimate takes none from the later ones."""
+    def seconds(self, now: float, owed: float, test_ends: float = 0.0) -> float:
+        """Return the seconds until the run ends. A test that outlasts its estimate takes none from the later ones.
+
+        Args:
+            test_ends: when the present test has ended at the earliest, if it knows more than its estimate did.
+        """
         pace = self._took / self._estimated
         of_this_test = pace * self.expected + self._owed_at_first - (now - self.began)
-        return max(of_this_test, owed) + pace * self.ahead + _CLOSING
+        return max(of_this_test, owed + max(0.0, test_ends - now)) + pace * self.ahead + _CLOSING

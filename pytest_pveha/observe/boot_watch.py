@@ -16,6 +16,7 @@ from pytest_pveha.handles.guests.guest_sockets import TCP, Listening, linux_sock
 from pytest_pveha.handles.guests.guest_units import State, Unit, systemd_units, windows_services
 from pytest_pveha.handles.network.offered_ports import Reached
 from pytest_pveha.logbook.kinds import BootLine, Services
+from pytest_pveha.logbook.kinds.boots import DATA_OF
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, yes
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.network_ports import AwaitedPorts
@@ -159,7 +160,7 @@ class BootWatch:
         failed = sorted(self.failed_units) if self._offer.idle_units is not None else []
         if self.answer.verdict == "cant_tell" or not (last.open or self._is_compared or failed):
             return None
-        left_out = [f"the data of {key}" for key in self._copy.disks_left_out] if self._copy else []
+        left_out = [DATA_OF + key for key in self._copy.disks_left_out] if self._copy else []
         by_hand = self._offer.not_enabled.difference(units_among(self._offer.not_enabled))
         services = Services(
             ports=sorted(last.open),

@@ -15,7 +15,7 @@ from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node, Processes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.logbook.journal import Write
-from pytest_pveha.logbook.kinds import ExpectLine, Note, OfferLine, Seen
+from pytest_pveha.logbook.kinds import ExpectLine, Note, OfferLine, OutlookLine, Seen
 from pytest_pveha.observe.answer import Answer, cant_tell, not_there
 from pytest_pveha.observe.ceph_facts.ceph_memory import CephMemory
 from pytest_pveha.observe.fault_times import FaultTimes
@@ -131,8 +131,12 @@ class Observer:
         """Changed settings that a test has warned of. No later test repeats that."""
         self.boot_seconds: dict[str, float] = {}
         """The nodes' boot times as far as they are known; see ``boots``."""
+        self.outlook = OutlookLine()
+        """The run's forecast, with the times of earlier runs."""
         self.recovery_nodes: Mapping[str, Sequence[str]] = {}
         """Guest → where HA would restart it, by the run's forecast. Our test guests may change HA's choice."""
+        self.expected_ends: dict[str, int] = {}
+        """For each wait that no estimate could foresee: when its test will have ended at the earliest (mono ns)."""
         self.questions = Questions(site.clock, self.write, tell, contact)
         self.incident = FaultTimes(site.clock)
         self.standstills = Standstills(site, self.write)

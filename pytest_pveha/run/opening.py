@@ -147,5 +147,6 @@ def write_outlook(
             forecast = replace(forecast, shortest_rto=min(inventory.model.objectives.failover_rtos.values()))
         alone = {entry.id for entry in inventory.model.guests if entry.starts_alone}
         guests = {sid: replace(guest, starts_alone=sid in alone) for sid, guest in forecast.guests.items()}
-        replace(forecast, guests=guests).write_to(journal.write)
-        observer.recovery_nodes = {sid: guest.nodes for sid, guest in forecast.guests.items()}
+        observer.outlook = replace(forecast, guests=guests)
+        observer.outlook.write_to(journal.write)
+        observer.recovery_nodes = {sid: guest.nodes for sid, guest in guests.items()}

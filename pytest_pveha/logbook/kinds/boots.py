@@ -147,7 +147,7 @@ class BootLine(LineData):
     group: Omitted[GroupBoot | None] = None
     """Only a copy has one, since version 0.8."""
     queued: Omitted[int] = 0
-    """The nanoseconds between the end of a copy's restore and its start, in which we waited for other copies."""
+    """The nanoseconds from a copy's restore to its start, in which we waited for other copies or for a port search."""
     held_back: Omitted[int] = 0
     """The nanoseconds between a copy's first start and ``at`` that weren't its own boot, because it needs others."""
     alone_since: Omitted[int] = 0

@@ -1,9 +1,10 @@
 """Follows the boots of one copy in a group. Its moments are mono ns."""
 
-from collections.abc import Callable, Iterable
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
+from math import inf
 from typing import Final
 
 from pytest_pveha.base.clock import READ, SECOND
@@ -35,6 +36,15 @@ _OWN_ERRORS: Final = (NotMet, CantTell, NoEffect, PreflightRefused, SiteError, U
 """These end only the copy that they concern."""
 _STOPS: Final = 10.0
 """Seconds for which we wait until a checked copy has stopped."""
+_NEEDED_HOLD: Final = 120.0
+"""The hold of a copy that only others need. Nobody asks how long it waits, but it may only be slow."""
+_STALLED: Final = 30.0
+"""Seconds without a further service after which we expect that a copy waits for another."""
+_AFTER_A_HOLD: Final = 120.0
+"""Seconds in which a held copy usually resumes, and boots once more."""
+
+type UntilHelp = Callable[[Member], float]
+"""Returns for how many seconds a copy that lacks a service should still be left alone; ``inf`` if nothing can help."""
 
 
 @dataclass(slots=True)
@@ -65,7 +75,7 @@ class Member(OneCopy):
     def __init__(self, run: Scenario, guest: Guest, hold: float, *, is_needed: bool = False) -> None:
         super().__init__(run, guest, self.require_room)
         self.is_needed = is_needed
-        self._hold = hold
+        self.hold = hold
         self.error: BaseException | None = None
         """What has ended it early."""
         self.watch: BootWatch | None = None
@@ -78,6 +88,16 @@ class Member(OneCopy):
     def lacks_a_service(self) -> bool:
         watch = self.watch
         return self.is_there and watch is not None and watch.was_seen and watch.answer.verdict == "no"
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether it lacks a service that no waiting brings back, such as a failed unit."""
+        return self.lacks_a_service and self.watch is not None and self.watch.answer.final
+
+    @property
+    def lacks_what_is_not_enabled(self) -> bool:
+        services = self.watch.services if self.watch else None
+        return services is not None and bool(services.not_enabled)
 
     @property
     def has_no_room(self) -> bool:
@@ -133,7 +153,14 @@ class Member(OneCopy):
         yield from self._start(partial(self._expect, excuse=self._lack_of_memory()))
         self._check(apart(self.copy))
         if not copies.differences(self._observer, self.copy):
-            yield from self.follow(may_be_helped)
+            hold = self._clock.deadline(min(self.hold, _NEEDED_HOLD) if self.is_needed else self.hold)
+
+            def until_help(_: Member) -> float:
+                if not hold.expired():
+                    return hold.remaining()
+                return 0.0 if self.lacks_what_is_not_enabled or may_be_helped(self) else inf
+
+            yield from self.follow(until_help)
         self.first_wait_ended = self.watch.at if self.watch and self.watch.has_ended else self._clock.now().mono
         if self.watch and self.watch.services and self.watch.services.ports:
             self._first_ports_at = self.first_wait_ended
@@ -143,7 +170,7 @@ class Member(OneCopy):
         watch = self.watch
         held = (self._clock.now().mono - self.started_at) / SECOND
         assert watch is not None
-        hold = self._clock.deadline(max(0.0, self._hold - held))
+        hold = self._clock.deadline(max(0.0, self.hold - held))
 
         def ask(_: Observer) -> Answer:
             if not hold.expired():
@@ -151,11 +178,12 @@ class Member(OneCopy):
             answer = watch.look()
             return answer if answer.verdict == "cant_tell" else yes(answer.saw)
 
-        limit = self._hold + self.copy.patience
-        with suppress(NotMet, CantTell):  # the watch says how it ended
+        limit = self.hold + self.copy.patience
+        with self._telling_its_end(), suppress(NotMet, CantTell):  # the watch says how it ended
+            self._expect_end(hold.remaining())
             yield from self.wait_for(Condition(f"the copy of {self.sid} keeps its services", ask, limit=limit))
 
-    def restart(self, may_be_helped: Callable[[Member], bool]) -> Steps[None]:
+    def restart(self, until_help: UntilHelp) -> Steps[None]:
         """Stop the copy, start it again, and follow that boot. A failure says nothing against its backup."""
         self._run.site.copies.stop(self.copy.sid, self.copy.node, self._clock.deadline(READ))
         try:
@@ -164,7 +192,7 @@ class Member(OneCopy):
             yield from self._start(self.wait_for)
         except NotMet as error:
             raise CantTell(f"the copy of {self.sid} boots a second time", 0.0, error.last_seen) from None
-        yield from self.follow(may_be_helped)
+        yield from self.follow(until_help)
 
     def stop(self) -> Steps[None]:
         """Stop the checked copy if it still has our tag. If that fails, its removal tries again."""
@@ -174,20 +202,22 @@ class Member(OneCopy):
                 self._run.site.copies.stop(copy.sid, copy.node, self._clock.deadline(READ))
                 yield replace(copies.stopped(copy), limit=_STOPS)
 
-    def follow(self, may_be_helped: Callable[[Member], bool]) -> Steps[None]:
-        """Wait until its services are back. After its hold, stop if other copies may help it, or nothing can."""
+    def follow(self, until_help: UntilHelp) -> Steps[None]:
+        """Wait until its services are back, or until it is time to help it."""
         is_new_boot = not self._starts[-1].booted and (self.watch is None or self.watch.at < self.started_at)
         watch = self.watch = watch_of(self._observer, self.copy)
-        hold = self._clock.deadline(self._hold)
+        patience = self._clock.deadline(self.copy.patience)
 
         def ask(_: Observer) -> Answer:
             answer = watch.look()
-            if not (hold.expired() and self.lacks_a_service):
+            if not self.lacks_a_service:
                 return answer
-            is_not_enabled = watch.services is not None and bool(watch.services.not_enabled)
-            return yes(answer.saw) if is_not_enabled or may_be_helped(self) else answer
+            left_alone = until_help(self)
+            if self._clock.now().mono - watch.at >= _STALLED * SECOND:
+                self._expect_end(min(left_alone + _AFTER_A_HOLD, patience.remaining()))
+            return answer if left_alone else yes(answer.saw)
 
-        with suppress(NotMet, CantTell):  # the watch says how it ended
+        with self._telling_its_end(), suppress(NotMet, CantTell):  # the watch says how it ended
             yield from self.wait_for(Condition(f"the copy of {self.sid} has booted", ask, limit=self.copy.patience))
         if is_new_boot:
             self._starts[-1].booted = watch.booted_at
@@ -208,6 +238,17 @@ class Member(OneCopy):
             self._check(has_booted(copy, self.watch))
         for check in (same_content(copy), *lacking_disks(copy), *application(copy), untouched(copy)):
             self._check(check)
+
+    def _expect_end(self, seconds: float) -> None:
+        self._observer.expected_ends[self.sid] = self._clock.now().mono + round(seconds * SECOND)
+
+    @contextmanager
+    def _telling_its_end(self) -> Iterator[None]:
+        """Let what ``_expect_end`` has told the screen last no longer than the block."""
+        try:
+            yield
+        finally:
+            self._observer.expected_ends.pop(self.sid, None)
 
     def _held_back(self, end: int) -> int:
         """Return how much of the time since its first start wasn't its own boot.

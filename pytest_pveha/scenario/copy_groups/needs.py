@@ -2,10 +2,14 @@
 
 A lucky order of starts would hide both. So no copy reaches another at first, and one that comes up needs nothing. One
 that lacks a service gets only the guests that it has asked for, and only after its hold. It may then ask for more.
+
+It first gets those that it asks for most often. If its services come back with these, it only looks the others up now
+and then, and the pause between two such lookups isn't one of its waits.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from math import inf
 from typing import Final
 
 from pytest_pveha.base.clock import READ, SECOND
@@ -15,12 +19,17 @@ from pytest_pveha.logbook.kinds import GroupBoot
 from pytest_pveha.observe.concurrent_waits import Steps, side_by_side
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.address_owners import AddressOwners
+from pytest_pveha.scenario.copy_groups.holds import longest_wait
 from pytest_pveha.scenario.copy_groups.member import Member
 
-MOST_ROUNDS: Final = 8
-"""Each round connects a layer of needs, such as a name server before a database, or restarts those that gave up."""
-_A_RHYTHM: Final = 3
-"""From so many tries on, the pauses between them are those of a service that retries."""
+MOST_ROUNDS: Final = 16
+"""Each round holds back or connects a layer of needs, such as a name server before a database, or restarts copies."""
+_SAME_RHYTHM: Final = 1.5
+"""Requests may be those of one service if their pauses differ by no more than this factor, and a second."""
+_NEXT_TRY: Final = 60.0
+"""Seconds beyond two of its pauses in which a copy that still tries does so."""
+_RESUMES: Final = 120.0
+"""Seconds beyond two of its pauses in which a copy may resume, before it also gets what it asks for less often."""
 
 
 @dataclass(slots=True)
@@ -30,6 +39,18 @@ class _Story:
     peers: dict[str, str] = field(default_factory=dict)
     """An address that it may reach → the guest that has it."""
     connected_at: int = 0
+    followed_since: int = 0
+    """When the present round began."""
+    requests: Mapping[str, Request] = field(default_factory=dict)
+    """What it had asked of each address when we last looked."""
+    asked_since: dict[str, int] = field(default_factory=dict)
+    """When we first saw it ask for each address."""
+    earlier_tries: int = 0
+    """How often it had asked its peers when it was last connected or restarted."""
+    retried: set[str] = field(default_factory=set)
+    """The addresses of its peers for which it had asked again and again before it got them."""
+    is_stuck: bool = False
+    """Whether we have stopped waiting for its services in this round."""
     holds: list[float] = field(default_factory=list)
     """The seconds that it went without each layer of its needs."""
     was_restarted_since: bool = False
@@ -37,6 +58,16 @@ class _Story:
     resumes: float = 0.0
     also_asked: Collection[str] = ()
     """The guests that it had asked for when it came up alone."""
+
+    @property
+    def tries(self) -> int:
+        return sum(request.tries for address, request in self.requests.items() if address in self.peers)
+
+    @property
+    def pause(self) -> float:
+        """The longest seconds between two tries of a service that waits for its peers."""
+        addresses = self.retried or self.peers
+        return max((request.pause for address, request in self.requests.items() if address in addresses), default=0.0)
 
 
 class Needs:
@@ -62,6 +93,7 @@ class Needs:
         self._join = join
         self._stories: dict[str, _Story] = {}
         self._owners: AddressOwners | None = None
+        self._longest_waits: dict[tuple[str, frozenset[str]], float] = {}
 
     def may_be_helped(self, member: Member) -> bool:
         """Return whether a further connection or a restart may bring the copy's services back."""
@@ -112,7 +144,7 @@ class Needs:
                 break
         # the hold has hidden how long these boot by themselves
         waiting = [member for member in self._members.values() if self._has_waited(member) and not member.is_needed]
-        self._take(member.by_itself(member.restart(lambda _: False)) for member in waiting)
+        self._take(member.by_itself(member.restart(lambda _: inf)) for member in waiting)
 
     def result(self, member: Member, copies: int) -> GroupBoot:
         """Return what the copy has shown, among so many that were started at once."""
@@ -144,14 +176,15 @@ class Needs:
     # --- the two kinds of round
 
     def _connect_wishes(self) -> bool:
-        """Give each copy the guests that it has asked for, and follow it. Return False if none has asked for more."""
+        """Give each copy its next guests once it was held long enough, and follow it. Return False if none has any."""
         while absent := self._absent():
             self._join(absent)
-        wishes = {member: wished for member in self._lacking() if (wished := self._wishes(member))}
+        wishes = {member: wished for member in self._lacking() if (wished := self._next_wishes(member))}
         for member, wished in wishes.items():
-            self._connect(member, wished)
+            if not self._hold_left(member, wished):
+                self._connect(member, wished)
         if wishes:
-            self._follow_again(restarting=())
+            self._follow_again(wishes.keys())
         return bool(wishes)
 
     def _restart_who_gave_up(self, room_may_come: bool) -> bool:
@@ -164,32 +197,40 @@ class Needs:
             story = self._story(member)
             story.was_restarted_since = True
             story.gives_up = True
+            story.earlier_tries = story.tries
         if restarting:
-            self._follow_again(restarting)
+            self._follow_again(restarting, restarting=True)
         return bool(restarting)
 
     def _connect(self, member: Member, wishes: Mapping[str, str]) -> None:
         story = self._story(member)
         site = self._observer.site
-        now = self._clock.now().mono
+        story.holds.append(self._held_for(member, wishes))
         story.peers |= wishes
-        story.holds.append((now - max(story.connected_at, member.started_at)) / SECOND)
-        story.connected_at = now
+        story.retried.update(address for address in wishes if story.requests[address].tries > 1)
+        story.earlier_tries = story.tries
+        story.connected_at = self._clock.now().mono
         story.was_restarted_since = False
         networks = {address: self._members[sid].copy.network for address, sid in story.peers.items()}
         peers = {address: network for address, network in networks.items() if network is not None}
         assert member.copy.network is not None
         neighbour.connect(site.nodes[member.copy.node], member.copy.network, peers, self._clock.deadline(READ))
 
-    def _follow_again(self, restarting: Collection[Member]) -> None:
-        connected = [member for member in self._lacking() if self._story(member).peers]
-        followed = list(dict.fromkeys([*connected, *restarting]))
+    def _follow_again(self, helped: Collection[Member], *, restarting: bool = False) -> None:
+        """Follow these copies, and those that lack a service and reach one of them. Nothing has changed for others."""
+        reaching = [member for member in self._lacking() if not set(helped).isdisjoint(self.with_peers([member]))]
+        for member in reaching:
+            self._story(member).followed_since = self._clock.now().mono
+            self._story(member).is_stuck = False
         self._take(
-            member.by_itself((member.restart if member in restarting else member.follow)(self.may_be_helped))
-            for member in followed
+            member.by_itself(self._following(member, restarts=restarting and member in helped)) for member in reaching
         )
-        for member in filter(self._has_waited, followed):
+        for member in filter(self._has_waited, reaching):
             self._story(member).resumes = self._time_to_resume(member)
+
+    def _following(self, member: Member, *, restarts: bool) -> Steps[None]:
+        yield from (member.restart if restarts else member.follow)(self._until_help)
+        self._story(member).is_stuck = member.lacks_a_service
 
     def _time_to_resume(self, member: Member) -> float:
         """Return the most seconds from its needs' return until its own. It may have tried again at a lucky moment."""
@@ -197,13 +238,62 @@ class Needs:
         assert member.watch is not None
         back = member.watch.at
         needs_back = [need.watch.at for need in self._needs_of(member) if need.watch and need.watch.at <= back]
-        requests = [request for address, request in self._asked(member).items() if address in story.peers]
-        repeated = [request for request in requests if request.tries >= _A_RHYTHM] or requests
-        pause = max((request.pause for request in repeated), default=0.0)
-        return (back - max([story.connected_at, *needs_back])) / SECOND + pause
+        self._asked(member)  # its last pause has ended only now
+        return (back - max([story.connected_at, *needs_back])) / SECOND + story.pause
 
     def _take(self, steps: Iterator[Steps[None]]) -> None:
         side_by_side(self._observer, steps)
+
+    # --- how long a copy is left alone
+
+    def _until_help(self, member: Member) -> float:
+        """Return for how many seconds more we wait, before a copy that had its first hold gets guests or a restart."""
+        story = self._story(member)
+        if wishes := self._next_wishes(member):
+            return self._hold_left(member, wishes) if self._members.keys() >= set(wishes.values()) else 0.0
+        is_in_vain = any(self._story(need).is_stuck for need in self.with_peers([member])[1:])
+        if not (self._may_restart(member) or is_in_vain or member.lacks_what_is_not_enabled):
+            return inf
+        patience = member.hold
+        if is_in_vain or story.tries == story.earlier_tries:
+            patience = min(patience, 2 * story.pause + _NEXT_TRY)
+        followed = (self._clock.now().mono - max(story.followed_since, member.started_at)) / SECOND
+        return max(0.0, patience - followed)
+
+    def _hold_left(self, member: Member, wishes: Mapping[str, str]) -> float:
+        """Return for how many seconds more the copy must do without these guests.
+
+        Its first hold has lasted for its RTO. A later one lasts only as long as its needs can take.
+        """
+        story = self._story(member)
+        if not story.peers or member.has_failed:
+            return 0.0
+        hold = 0.0 if member.is_needed else self._longest_wait(member, wishes.values())
+        if all(story.asked_since[address] <= story.connected_at for address in wishes):
+            hold = max(hold, 2 * story.pause + _RESUMES)
+        return max(0.0, min(hold, member.hold) - self._held_for(member, wishes))
+
+    def _longest_wait(self, member: Member, wished: Iterable[str]) -> float:
+        """Return how long its peers and these guests may take after a failover; ``inf`` if they need others too."""
+        needs = [*self._needs_of(member), *(self._members[sid] for sid in wished)]
+        if any(need.lacks_a_service or self._story(need).peers for need in needs):
+            return inf
+        boots = {}
+        for need in needs:
+            began, ended = need.first_boot
+            boots[need.sid] = (ended - began) / SECOND
+        key = member.sid, frozenset(boots)
+        if key not in self._longest_waits:
+            self._longest_waits[key] = longest_wait(self._observer.outlook, member.sid, boots)
+        return self._longest_waits[key]
+
+    def _held_for(self, member: Member, wishes: Iterable[str]) -> float:
+        """Return the seconds for which the copy has gone without these addresses, as the only ones that it lacks."""
+        story = self._story(member)
+        since = member.started_at
+        if story.peers:
+            since = max(since, story.connected_at, *(story.asked_since[address] for address in wishes))
+        return (self._clock.now().mono - since) / SECOND
 
     # --- who asks for whom
 
@@ -238,7 +328,7 @@ class Needs:
     def _absent(self) -> set[str]:
         wished: set[str] = set()
         for member in self._lacking():
-            wished.update(self._wishes(member).values())
+            wished.update(self._next_wishes(member).values())
         return wished - self._members.keys()
 
     def _wishes(self, member: Member) -> dict[str, str]:
@@ -249,12 +339,29 @@ class Needs:
                 wishes[address] = reachable[0]
         return wishes
 
+    def _next_wishes(self, member: Member) -> dict[str, str]:
+        """Return the wishes that its missing service most likely waits for: asked only once, or most often."""
+        wishes = self._wishes(member)
+        if member.has_failed and self._may_restart(member):  # a restart shows whether it needs more
+            return {}
+        requests = self._story(member).requests
+        pauses = {address: requests[address].pause for address in wishes if requests[address].tries > 1}
+        asked_once = {address: sid for address, sid in wishes.items() if address not in pauses}
+        if member.has_failed and asked_once:  # a failed service doesn't ask again
+            return asked_once
+        longest = _SAME_RHYTHM * min(pauses.values(), default=0.0) + 1
+        return asked_once | {address: wishes[address] for address, pause in pauses.items() if pause <= longest}
+
     def _can_be_reached(self, sid: str) -> bool:
         other = self._members.get(sid)
         return self._may_join(sid) if other is None else other.is_there and other.copy.has_neighbour
 
     def _asked(self, member: Member) -> Mapping[str, Request]:
-        return member.heard().asked if member.copy.has_neighbour else {}
+        """Return what the copy has asked of each address, and keep that in its story."""
+        story = self._story(member)
+        story.requests = member.heard().asked if member.copy.has_neighbour else {}
+        story.asked_since = dict.fromkeys(story.requests, self._clock.now().mono) | story.asked_since
+        return story.requests
 
     def _having(self, address: str, asker: Member) -> list[str]:
         """Return the other guests that have the address. A VM without an agent may have told it only as a copy."""

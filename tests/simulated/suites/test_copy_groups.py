@@ -2,6 +2,9 @@
 
 import pytest
 
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.judge.recovery import recoveries_of
+from pytest_pveha.judge.stored_verdict import Verdict
 from tests.support import whole_run
 
 pytestmark = pytest.mark.usefixtures("file_in_process")
@@ -55,12 +58,20 @@ def guest(sid, node="pve1", needs=None, gives_up=False, retry=2, **more):
 
 
 def restored(
-    *guests, faults=None, never_touch=(), words=RESTORES, within="2 min", restore_rto=None, onto="shared", **simulator
+    *guests,
+    faults=None,
+    never_touch=(),
+    words=RESTORES,
+    within="2 min",
+    rto="3 min",
+    restore_rto=None,
+    onto="shared",
+    **simulator,
 ):
     """Return the run that restores these guests. An RTO of 3 minutes makes each hold a minute long."""
     blocks = {
         "guests": [{"id": one["id"], "tier": "gold"} for one in guests if one.get("ha", True)],
-        "objectives": {"tiers": {"gold": {"rto": "3 min"}}},
+        "objectives": {"tiers": {"gold": {"rto": rto}}},
         "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "boot_within": within}},
     }
     if onto:
@@ -153,6 +164,38 @@ def test_each_kind_of_need_is_told_apart():
     assert min(seen[sid]["waited"] for sid in ("ct:111", "ct:113")) >= 60
     assert all(boots(outcome)[sid]["high"] < 45 for sid in ("ct:111", "ct:112", "ct:113")), "the hold is no boot"
     assert "vm:121" not in restores(outcome)
+
+
+@pytest.mark.slow
+def test_a_name_lookup_is_no_wait_and_only_the_first_layer_is_held_for_the_rto():
+    outcome = restored(
+        guest("vm:101", needs="vm:105", also_asks=["vm:106"]),
+        guest("vm:102", needs="vm:105", also_asks=["vm:106"], gives_up=True),
+        guest("vm:103", needs=["vm:106", "vm:105"]),
+        guest("vm:104", also_asks=["vm:106"]),
+        guest("vm:105"),
+        guest("vm:106"),
+        rto="8 min",
+        within="10 min",
+    )
+    seen = groups(outcome)
+    shop, billing, portal, wiki = (seen[f"vm:10{number}"] for number in (1, 2, 3, 4))
+    assert (shop["needs"], shop["also_asked"], shop["resumes"] < 10) == (["vm:105"], ["vm:106"], True), outcome.output
+    assert (billing["needs"], billing["also_asked"], billing["gives_up"]) == (["vm:105"], ["vm:106"], True)
+    assert (portal["needs"], wiki["also_asked"]) == (["vm:105", "vm:106"], ["vm:106"])
+    assert shop["waited"] >= 290 > 120 > portal["waited"]
+    forecasts = {guest.sid: guest for guest in recoveries_of(Verdict.from_json(outcome.verdict).come_back)}
+    assert not forecasts["vm:103"].may_wait_longer
+    lines = [line.data for line in outcome.journal if line.kind == "boot"]
+    assert max(line["at"] for line in lines) - min(line["at"] for line in lines) < 2 * 290 * SECOND
+
+
+@pytest.mark.slow
+def test_the_pause_of_a_service_that_asks_seldom_counts_beside_one_that_asks_often():
+    services = [{"port": 8080, "needs": "vm:102", "retry": 2}, {"port": 8081, "needs": "vm:103", "retry": 25}]
+    outcome = restored(guest("vm:101") | {"services": services}, guest("vm:102"), guest("vm:103"))
+    group = groups(outcome)["vm:101"]
+    assert (group["needs"], group["resumes"] >= 25, "gives_up" in group) == (["vm:102", "vm:103"], True, False)
 
 
 @pytest.mark.slow
