@@ -49,6 +49,7 @@ from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.backup_jobs import own_job_within, wait_for_backups
 from pytest_pveha.run.cluster_hold import ClusterHold
 from pytest_pveha.run.direct_changes import DirectChanges
+from pytest_pveha.run.forecast.seen_starts import correct_waits
 from pytest_pveha.run.found_guests import with_found_guests
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.guard import Guard
@@ -740,6 +741,8 @@ class Run:
         if not self.dirty:  # otherwise people must learn that at once, and their heal compares
             self._compare_restarted()
             self._require_services_back()
+            if exit_reason == "finished" and self.asked.staging.reuses_trials:  # an acceptance that spares production
+                correct_waits(self.observer, self.journal.lines)
 
         still_open = [change.told(self.clock.now().utc / SECOND) for change in self._open_changes.lines]
         line = closing.left_line(self.observer, self._states, left, comparison, [*still_open, *leftovers], checks)

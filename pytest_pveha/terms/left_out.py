@@ -72,8 +72,8 @@ NO_HOME: Final = _reason("no-home", "{guest} runs on no node", "Start the guest,
 NO_TEST_GUESTS: Final = _reason(
     "no-test-guests",
     "production is spared, and the inventory has no test guests to crash in its place",
-    "Add `test_guests: {{ids: [9100, 9139]}}` with free VMIDs. Test guests need a shared or replicated storage for VM "
-    "disks. To CRASH your own guests instead, write `production: all`. Either needs a new consent",
+    "Add `test_guests: {{ids: [9100, 9139]}}` with free VMIDs. To CRASH your own guests instead, write "
+    "`production: all`. Either needs a new consent",
 )
 UNPROVABLE: Final = _reason(
     "lacks-redundancy", "{why}", "Add that redundancy and describe it in the inventory, or waive the test"
