@@ -94,7 +94,10 @@ class GuestRecovery:
     @cached_property
     def terms(self) -> Terms:
         """The parts of ``latest``, in whole seconds."""
-        return as_signed(self.sid, self._longest())
+        terms = self._longest()
+        if self.lock_wait:  # it would wait for that lock without the others too
+            terms = tuple(replace(term, guest=self.sid) if term.name == Term.LOCK else term for term in terms)
+        return as_signed(self.sid, terms)
 
     @property
     def latest(self) -> int:

@@ -42,8 +42,8 @@ class GroupTerms:
     """Guest → how many guests HA may start at once on its recovery node; empty if copies boot one at a time."""
 
     def hold(self, guest: Guest) -> float:
-        """Return the seconds that the guest's RTO leaves after its earliest start. A later need makes it late."""
-        return max(_SHORTEST_HOLD, self.objectives.rto.of(guest) - ha_timers.FENCED[0])
+        """Return the seconds that the guest's RTO leaves after the latest fence. A longer wait makes it late."""
+        return max(_SHORTEST_HOLD, self.objectives.rto.of(guest) - ha_timers.MASTER_FENCED[1])
 
 
 def boot_copies(

@@ -92,11 +92,10 @@ def test_only_a_failover_beyond_the_timers_counts_as_measured() -> None:
 
 
 def test_the_remedy_names_the_guest_whose_boot_is_in_the_sum() -> None:
-    outlook = replace(VM, lowest_id="")
-    shop = GuestRecovery("vm:1", outlook, FAILOVERS, Timed(0, 10, group=GroupBoot(needs=["vm:2"], resumes=4)))
-    late = with_needs([shop, GuestRecovery("vm:2", outlook, FAILOVERS, Timed(0, 200))])["vm:1"]
-    assert late.terms[1:] == (TimeTerm("boot", 200, True, "vm:2"), TimeTerm("resume", 4, True))
-    assert late.remedy(300).startswith("It is back no sooner than vm:2 (3 min 20 s of its time). The boot of vm:2 ")
+    shop = GuestRecovery("vm:1", VM, FAILOVERS, Timed(0, 10, group=GroupBoot(needs=["vm:2"], resumes=4)))
+    late = with_needs([shop, GuestRecovery("vm:2", VM, FAILOVERS, Timed(0, 200))])["vm:1"]
+    assert late.terms[1:] == (TimeTerm("lock", 118), TimeTerm("boot", 200, True, "vm:2"), TimeTerm("resume", 4, True))
+    assert late.remedy(400).startswith("It is back no sooner than vm:2 (3 min 20 s of its time). The boot of vm:2 ")
 
 
 SIDS = [f"ct:{number}" for number in range(101, 106)]

@@ -65,9 +65,9 @@ def test_the_last_port_of_its_original_or_its_probes_ends_the_boot_at_once(offer
     assert watch.services.is_complete
 
 
-def test_the_ports_of_its_probes_may_not_be_all_if_we_couldnt_search_the_original() -> None:
+def test_the_ports_of_its_probes_decide_if_we_couldnt_search_the_original() -> None:
     watch, ended, _ = watched(replace(offering(probed=(443,)), declared=True), {22: 10, 443: 41})
-    assert (watch.has_ended, ended, watch.services.ports, watch.services.is_complete) == (True, 41, [443], False)
+    assert (watch.has_ended, ended, watch.services.ports, watch.services.declared) == (True, 41, [443], True)
 
 
 def test_without_a_port_of_its_original_nothing_is_guessed() -> None:
