@@ -34,16 +34,18 @@ def test_the_record_is_verified(shell: Shell, site: Path) -> None:
 
 
 def test_the_run_still_completes_a_record_with_the_same_keys(shell: Shell, site: Path) -> None:
+    """These versions compared no service, so their boots prove no guest. All else counts."""
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", site / "key"], check=True)
     keep_proofs(site / "site.yml")
     raise_rto(site / "site.yml")
     old = record_in(site)
     (run,) = site.glob("reports/office/2*")
-    done = shell.pveha("acceptance", "site.yml")
+    done = shell.pveha("acceptance", "site.yml", "--accept", "shop-web,shop-db,mail")
     (new,) = set(old.parent.glob("2*")) - {old}
     assert run.name in (new / "SOURCES").read_text(encoding="utf-8")
     then, now = (json.loads((folder / "acceptance.json").read_bytes()) for folder in (old, new))
     assert (done.code, now["verdict"]) == (0, then["verdict"]), done.out
+    assert {exception["kind"] for exception in now["exceptions"]} == {"guest"}
     assert now["continues"]["folder"] == old.name
     again = recompute(new)
     assert (again.findings, [line for line in again.lines if "NOT C" in line]) == ([], [])
@@ -59,8 +61,10 @@ def test_its_guests_get_the_wait_for_a_lock_that_the_run_did_not_count(shell: Sh
     old = record_in(site)
     done = shell.pveha("acceptance", "site.yml", *how)
     (new,) = set(old.parent.glob("2*")) - {old}
-    rows = json.loads((new / "acceptance.json").read_bytes())["completeness"]["requirements"]
-    assert (done.code, {row["state"] for row in rows if row["kind"] == "guest"}) == (6, {"can't be proven here"})
+    record = json.loads((new / "acceptance.json").read_bytes())
+    assert all("lock" in [term["name"] for term in guest["terms"]] for guest in record["come_back"]["guests"])
+    rows = record["completeness"]["requirements"]
+    assert (done.code, [row["id"] for row in rows if (row["kind"], row["state"]) == ("guest", "proven")]) == (6, [])
 
 
 def test_a_killed_acceptance_is_healed_and_taken_off_both_registers(shell: Shell) -> None:

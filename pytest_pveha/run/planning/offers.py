@@ -127,6 +127,7 @@ class Offers:
         """Return the offer to restart the VM as it leaves the node. With ``saves_time``, it replaces a long restore."""
         if saves_time:
             obstacle = f"Restoring {self._described([sid])} may take {_minutes(self.pace.transfer(sid))}."
+            obstacle += " A restart proves it instead only if its entry under `guests` says `starts_alone: true`."
         else:
             obstacle = f"No restore of this run can time the boot of {self._described([sid])}."
         downtime = _minutes(self.rates.of_timed_restart(self._guest(sid)).downtime)

@@ -170,7 +170,7 @@ class Member(OneCopy):
         watch = self.watch
         held = (self._clock.now().mono - self.started_at) / SECOND
         assert watch is not None
-        hold = self._clock.deadline(max(0.0, self.hold - held))
+        hold = self._clock.deadline(max(0.0, min(self.hold, self.copy.patience) - held))
 
         def ask(_: Observer) -> Answer:
             if not hold.expired():

@@ -45,6 +45,7 @@ def full_pair() -> Iterator[tuple[LastingSite, str, Ended]]:
     """Two full nodes without backups, the command that their plan prints, and how that has ended."""
     inventory = small_site(guests=GUESTS) | {"nodes": {"pve1": {}, "pve2": {}}, "quorum_device": {"host": "192.0.2.9"}}
     del inventory["backup"]
+    inventory["guests"] = [{"id": "vm:101", "starts_alone": True}]
     with lasting_site(inventory) as site:
         asked = site.type("plan", SITE, "--preset", "acceptance", "--consent", limit=LIMIT)
         print(asked.output)
@@ -62,7 +63,8 @@ def test_the_printed_command_allows_all_that_a_full_pair_without_backups_needs(f
     stops = consent["clean_stops"], consent["stops_for_memory"], consent["restart_once"]
     assert stops == (["vm:112"], ["vm:111"], ["vm:101", "vm:102"])
     assert "To allow" not in planned.out
-    assert json.loads((site.folder / "plan.json").read_text())["stays_unproven"] == []
+    (gap,) = json.loads((site.folder / "plan.json").read_text())["stays_unproven"]
+    assert (gap["id"], '`- {id: "vm:102", starts_alone: true}`' in gap["remedy"]) == ("vm:102", True)
 
 
 # By day, the plan above stands for it. The kept interruptions prove a pair's VM by its restart, and the kept seeds 5236
@@ -70,7 +72,11 @@ def test_the_printed_command_allows_all_that_a_full_pair_without_backups_needs(f
 @pytest.mark.night
 def test_a_full_pair_without_backups_gets_its_record_from_the_printed_command(full_pair) -> None:
     site, _, _ = full_pair
-    assert gaps_of(site, ordered_run(site)) == set()
+    assert gaps_of(site, ordered_run(site)) == {"vm:102"}
     answers = json.loads((site.latest / "verdict.json").read_text())["come_back"]["guests"]
     assert [(row["boot"]["by"], row["boot"]["ended"]) for row in answers if row["ha"]] == [("restart", True)] * 2
     assert (moves(site.truth), crashes(site.truth)) == ({101: 2, 102: 2, 111: 1, 112: 1}, [])
+    inventory = json.loads((site.folder / SITE).read_text())
+    inventory["guests"].append({"id": "vm:102", "starts_alone": True})
+    site.write_inventory(inventory)
+    assert site.type("acceptance", SITE, limit=LIMIT).returncode == 0

@@ -42,9 +42,8 @@ def test_the_summary_is_short_and_ends_with_the_verdict() -> None:
         "  Power loss: mail is lost. Find it.",
         "next:    Repeat it:",
         "  pveha run lab.yml",
-        "mail stayed down for more than 10 min in the test “power loss”. You allow 4 min.",
-        "mail is lost. 1 other guest missed the limit too. Until that is corrected, we can't promise how soon your "
-        "guests are back.",
+        "mail is lost. mail stayed down for more than 10 min in the test “power loss”. You allow 4 min.",
+        "1 other guest missed the limit too. Until that is corrected, we can't promise how soon your guests are back.",
         "verdict: REJECTED (SIMULATED). The test “power loss” failed. mail is lost.",
     ]
 
