@@ -15,6 +15,7 @@ from pytest_pveha.handles.guests.guest_containers import container_names
 from pytest_pveha.handles.guests.guest_sockets import TCP, Listening, linux_sockets, windows_sockets
 from pytest_pveha.handles.guests.guest_units import State, Unit, systemd_units, windows_services
 from pytest_pveha.handles.network.offered_ports import Reached
+from pytest_pveha.handles.network.used_servers import Cards
 from pytest_pveha.logbook.kinds import BootLine, Services
 from pytest_pveha.logbook.kinds.boots import DATA_OF
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, yes
@@ -23,6 +24,7 @@ from pytest_pveha.observe.network_ports import AwaitedPorts
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offer_comparison import STEADY, Addresses, Comparison, Steadiness
 from pytest_pveha.observe.offers import GUEST_TIMEOUT, Offer
+from pytest_pveha.observe.setup_comparison import SetupComparison
 from pytest_pveha.terms.autostart import containers_of, programs_among, units_among
 from pytest_pveha.terms.lists import listed, named_ports
 
@@ -64,6 +66,7 @@ class BootWatch:
         try_ports: used for the ports that Docker or systemd holds, and if the copy runs none of our programs.
             Otherwise its own list is better, because its firewall may hide its ports.
         copy: None if the guest itself boots. Its probes are then asked by others.
+        cards: the addresses that the guest itself had before its stop.
         quiet: see ``QUIET``.
         steady: seconds for which its services must keep running.
     """
@@ -77,6 +80,7 @@ class BootWatch:
         try_ports: TryPorts | None = None,
         *,
         copy: CopyOf | None = None,
+        cards: Cards | None = None,
         has_agent: bool = True,
         quiet: float = QUIET,
         steady: float = STEADY,
@@ -88,6 +92,7 @@ class BootWatch:
         self._try_ports = try_ports
         self._copy = copy
         self._awaited = AwaitedPorts(observer, sid, offer) if copy is None and offer.has_network_ports else None
+        self._setup = SetupComparison(observer.site, sid, offer, cards or {})
         self._quiet = quiet
         self._systemd_is_due = self._clock.deadline(SYSTEMD_APPEARS)
         self._why_mute = "" if has_agent else f"{sid} has no guest agent"
@@ -311,6 +316,8 @@ class BootWatch:
         return Addresses(own, set(self._copy.addresses) - own if self._copy else ())
 
     def _note(self, found: Comparison, *, is_compared: bool) -> None:
+        if is_compared and self._state not in _UNFINISHED:
+            self._setup.add_to(found, self.node)
         # ``Steadiness`` times the units, because one that crashes comes back again and again
         if not found.back - self._offer.units <= self._last.back:
             self._advanced_at = self._clock.now().mono

@@ -5,7 +5,7 @@ from typing import Any, ClassVar, Final
 
 from pytest_pveha.logbook.json_models import Omitted, Shape, model
 from pytest_pveha.logbook.kinds.base import MOST, LineData
-from pytest_pveha.terms.autostart import containers_among, port_name, programs_among
+from pytest_pveha.terms.autostart import containers_among, port_name, programs_among, settings_among
 
 DATA_OF: Final = "the data of "
 """In ``Services.unseen``, this precedes the key of a disk that the backup lacks."""
@@ -81,13 +81,15 @@ class Services(Shape):
     def doubtful(self) -> list[str]:
         """What it lacks and may not need, unless its probes say which ports its users need.
 
-        Units that start on demand, and the programs of logins, are nothing that a boot must bring back.
+        Units that start on demand, and the programs of logins, are nothing that a boot must bring back. A port also
+        opens without a mount or a further address, so no probe excuses those.
         """
         others = {*self.not_awaited, *self.not_in_backup, *programs_among(self.unseen)}
         names = [name for name in self.unseen if name not in others and not name.startswith(DATA_OF)]
         names += [port_name("tcp", port) for port in self.moved]
         probed = {port_name("tcp", port) for port in self.probed}
-        return [name for name in names if name in probed or not probed]
+        needed = {*probed, *settings_among(names)}
+        return [name for name in names if name in needed or not probed]
 
     @property
     def is_complete(self) -> bool:

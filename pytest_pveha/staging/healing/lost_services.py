@@ -8,6 +8,7 @@ from pytest_pveha.observe.boot_watch import BootWatch
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offer_comparison import STEADY_AFTER_RESTART
 from pytest_pveha.observe.offers import Offer
+from pytest_pveha.observe.state.addresses import as_cards
 from pytest_pveha.terms.lists import listed
 
 _PATIENCE: Final = STEADY_AFTER_RESTART + 30.0
@@ -51,7 +52,7 @@ def _why_not_back(observer: Observer, loss: OfferLine) -> str:
         return f"{unseen} ({error})"
     if row is None:
         return ""
-    watch = BootWatch(observer, sid, row.node, Offer.from_json(loss.offered or {}))
+    watch = BootWatch(observer, sid, row.node, Offer.from_json(loss.offered or {}), cards=as_cards(loss.addresses))
     watch.wait(sid, _PATIENCE)
     now = watch.services
     if now is None or not now.compared or not watch.has_ended:

@@ -3,14 +3,12 @@
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from ipaddress import ip_interface
 from typing import Final
 
 from pytest_pveha.base.clock import SECOND, Deadline
 from pytest_pveha.base.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.network.used_servers import Cards
-from pytest_pveha.logbook.kinds import OfferLine
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.boot_watch import BootWatch
 from pytest_pveha.observe.concurrent_waits import Steps, side_by_side
@@ -20,8 +18,9 @@ from pytest_pveha.observe.network_ports import PortSearch
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offer_comparison import STEADY
 from pytest_pveha.observe.offers import Offer, read_offer
-from pytest_pveha.observe.state.addresses import floated_away
+from pytest_pveha.observe.state.addresses import as_cards, as_rows, floated_away
 from pytest_pveha.staging.moves.open_offers import keep_open, new_line, running_again, settle
+from pytest_pveha.terms.autostart import settings_among
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.move_harm import SERVICES_LOST, UNHEARD
@@ -60,6 +59,8 @@ class Restarts:
         self._afterwards = afterwards
         self._may_search = may_search
         self._read_ahead: dict[str, Offer] = {}
+        self._searched_cards: dict[str, Cards] = {}
+        """What the agent of a guest that runs none of our programs has reported before the search."""
         self._stopped: set[str] = set()
         """The guests that we stop, until they run again."""
         self._boots: dict[str, _Boot] = {}
@@ -95,7 +96,8 @@ class Restarts:
         certain = {sid: node for sid, node in places.items() if sid not in may_keep_running}
         for sid, offer in self._with_ports(offers, certain).items():
             if offer.has_network_ports:
-                keep_open(self._observer, replace(new_line(self._observer, sid), offered=offer.to_json()))
+                line = replace(new_line(self._observer, sid), offered=offer.to_json())
+                keep_open(self._observer, replace(line, addresses=as_rows(self._searched_cards.get(sid, {}))))
         first_readings = {sid: offer for sid, offer in offers.items() if offer.is_from_inside}
         if first_readings:
             self._observer.pause(APART)
@@ -107,7 +109,7 @@ class Restarts:
                 self.forget(sid)
                 continue
             offered = lasting.to_json()
-            addresses = _as_rows(self._read_cards(sid, places[sid]))
+            addresses = as_rows(self._read_cards(sid, places[sid]))
             keep_open(self._observer, replace(new_line(self._observer, sid), offered=offered, addresses=addresses))
         return refused
 
@@ -116,7 +118,8 @@ class Restarts:
         searches = {}
         for sid, offer in offers.items():
             if self._may_search and sid in places and offer.from_network and offer.declared:
-                searches[sid] = PortSearch(self._observer, sid, offer, self._read_cards(sid, places[sid]))
+                self._searched_cards[sid] = self._read_cards(sid, places[sid])
+                searches[sid] = PortSearch(self._observer, sid, offer, self._searched_cards[sid])
         if searches:
             steps = [search.finish() for search in searches.values()]
             try:
@@ -156,8 +159,9 @@ class Restarts:
         line = self._observer.open_offers.get(sid)
         if line is not None and line.offered is not None:
             steady = 0 if self._afterwards else STEADY  # by then, systemd has counted the restarts of a crash loop
-            watch = BootWatch(self._observer, sid, node, Offer.from_json(line.offered), steady=steady)
-            self._boots[sid] = _Boot(watch, _as_cards(line), self._clock.deadline(patience), self._clock.deadline(0))
+            cards = as_cards(line.addresses)
+            watch = BootWatch(self._observer, sid, node, Offer.from_json(line.offered), cards=cards, steady=steady)
+            self._boots[sid] = _Boot(watch, cards, self._clock.deadline(patience), self._clock.deadline(0))
 
     def forget(self, sid: str) -> None:
         """Stop following a guest that was harmed, or that somebody else has taken over. Its offer stays open."""
@@ -211,7 +215,8 @@ class Restarts:
             return
         boot.is_overdue = True
         lacking = f"{sid} has booted, and lacks {listed(watch.services.missing)}"
-        if gone := floated_away(boot.cards, self._read_cards(sid, watch.node)):
+        has_lost_an_address = bool(settings_among(watch.services.missing))
+        if not has_lost_an_address and (gone := floated_away(boot.cards, self._read_cards(sid, watch.node))):
             self._observer.tell("", f"{lacking}. That service may have moved with the address {listed(gone)}.")
             watch.lacks_floating_address = True
             self._conclude(sid)
@@ -219,7 +224,7 @@ class Restarts:
             self._observer.tell("", f"{lacking} so far. We wait another {length(boot.given_up.remaining())} at most.")
 
     def _read_cards(self, sid: str, node: str) -> Cards:
-        with self._observer.tolerating(f"we can't tell whether {sid} has a floating address", SiteError):
+        with self._observer.tolerating(f"we can't compare the addresses of {sid}", SiteError):
             return self._observer.site.cluster.cards(sid, node)
         return {}
 
@@ -241,18 +246,3 @@ class Restarts:
             settle(self._observer, sid, UNHEARD(sid))
         elif watch.answer.verdict != "cant_tell":
             settle(self._observer, sid)
-
-
-def _as_rows(cards: Cards) -> list[tuple[str, str, str]]:
-    rows = []
-    for (name, mac), addresses in cards.items():
-        rows += [(name, mac, str(address)) for address in addresses]
-    return sorted(rows)
-
-
-def _as_cards(line: OfferLine) -> Cards:
-    cards: Cards = {}
-    for name, mac, address in line.addresses:
-        with suppress(ValueError):  # a damaged address
-            cards = {**cards, (name, mac): frozenset({*cards.get((name, mac), ()), ip_interface(address)})}
-    return cards

@@ -20,7 +20,7 @@ tank/mail /tank/mail zfs rw 0 0
 systemd-1 /mnt/archive autofs rw 0 0
 nas:/archive /mnt/archive nfs4 rw 0 0
 auto.home /home autofs rw 0 0
-nas:/home/anna /home/anna nfs rw 0 0
+nas:/srv/users /srv/users nfs rw 0 0
 /dev/sdc /var/lib/kubelet/pods/1/volumes/db ext4 rw 0 0
 /dev/sdd /var/lib/docker xfs rw 0 0
 drive: /srv/drive fuse.rclone rw 0 0

@@ -3,6 +3,7 @@
 import pytest
 
 from pytest_pveha.handles.network.used_servers import Cards
+from pytest_pveha.logbook.kinds import Services
 from pytest_pveha.observe.state.addresses import as_cards, not_replaced
 
 
@@ -24,3 +25,8 @@ def cards(addresses: str) -> Cards:
 )
 def test_an_address_is_lost_unless_another_replaces_it(before: str, now: str, lost: list[str]) -> None:
     assert not_replaced(cards(before), cards(now)) == lost
+
+
+def test_no_probe_excuses_a_missing_mount() -> None:
+    services = Services([445], compared=True, probed=[445], unseen=["UDP port 137", "mount /srv/data"])
+    assert (services.doubtful, services.is_complete) == (["mount /srv/data"], False)
