@@ -19,8 +19,8 @@ tmpfs /srv/cache tmpfs rw 0 0
 tank/mail /tank/mail zfs rw 0 0
 systemd-1 /mnt/archive autofs rw 0 0
 nas:/archive /mnt/archive nfs4 rw 0 0
-auto.srv /srv autofs rw 0 0
-nas:/srv/users /srv/users nfs rw 0 0
+auto.users /users autofs rw 0 0
+nas:/users/anna /users/anna nfs rw 0 0
 /dev/sdc /var/lib/kubelet/pods/1/volumes/db ext4 rw 0 0
 /dev/sdd /var/lib/docker xfs rw 0 0
 drive: /srv/drive fuse.rclone rw 0 0
