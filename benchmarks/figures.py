@@ -30,7 +30,7 @@ from measured import Outcome, Told  # noqa: E402
 
 from benchmarks import large, presets, years  # noqa: E402
 from pytest_pveha.base import garbage  # noqa: E402
-from pytest_pveha.results.comparison.noise import compare  # noqa: E402
+from pytest_pveha.results.comparison.yardstick import Yardstick  # noqa: E402
 from pytest_pveha.results.history import HistoryEntry, read_runs  # noqa: E402
 from pytest_pveha.results.history.folder import read_folder, stamp  # noqa: E402
 from pytest_pveha.results.history.store import HistoryStore  # noqa: E402
@@ -183,10 +183,10 @@ def flagged(runs: Sequence[HistoryEntry]) -> bool:
     """How many of 100 comparisons between healthy runs call something worse, or to be watched."""
     pairs = list(permutations(runs, 2))
     chosen = random.Random(1).sample(pairs, min(100, len(pairs)))
-    rows = [row for old, new in chosen for row in compare(old.samples, new.samples) if row.state in ("worse", "watch")]
+    rows = [row for old, new in chosen for row in Yardstick.of([old]).add(new) if row.state in ("worse", "watch")]
     say(f"{len(chosen)} comparisons between {len(runs)} healthy runs raise {len(rows)} flags (goal: at most 2)")
     for row in rows:
-        say(f"  {row.state}: {row.of} {row.now} instead of {row.before}")
+        say(f"  {row.state}: {row.now.sample} instead of {row.before and row.before.sample}")
     return len(rows) <= 2
 
 

@@ -76,9 +76,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--pveha-fail-on",
         choices=("regression", "warning", "renewal", "incomplete"),
         action="append",
-        help="fail an accepted run that is worse than that one (exit code 9), has a warning (10), or needs its token, "
-        "consent or a pinned certificate renewed (10, also if nothing is due); may be repeated. An incomplete record "
-        "always fails (6)",
+        help="fail an accepted run while a figure is worse than before (exit code 9), it has a warning (10), "
+        "or its token, consent or a pinned certificate must be renewed (10). The first and last also hold if nothing "
+        "is due; may be repeated. An incomplete record always fails (6)",
     )
     group.addoption(
         "--pveha-keep-going", action="store_true", help="on a simulated cluster, run riskier tests after a failure, too"

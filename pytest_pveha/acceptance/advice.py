@@ -3,11 +3,15 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import NamedTuple
 
 from pytest_pveha.acceptance.attestation import completeness
+from pytest_pveha.acceptance.comparison import TO_DO, what_is_worse
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.next_runs import NextCommands, steps
 from pytest_pveha.acceptance.owners_answer import owners_answer
+from pytest_pveha.acceptance.regressions import REGRESSION
+from pytest_pveha.acceptance.requirements import ACCEPT
 from pytest_pveha.acceptance.status import status_after
 from pytest_pveha.acceptance.unsealed_run import open_run
 from pytest_pveha.acceptance.what_counts import Evidence
@@ -16,6 +20,7 @@ from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.results.history.present_site import PresentSite
 from pytest_pveha.results.report.owners_question import Answer
+from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Completeness, NextStep
 from pytest_pveha.terms.repairs import Repair
 
@@ -39,17 +44,32 @@ def after_run(
     folder: Path, inventory: InventoryFile, present: PresentSite | None = None, signing_key: Path | None = None
 ) -> Completeness:
     """Return how far the site has come with the run in that folder, which needs a verdict, but no seal yet."""
-    return with_answer_after_run(folder, inventory, present, signing_key)[0]
+    return standing_after_run(folder, inventory, present, signing_key).completeness
 
 
-def with_answer_after_run(
-    folder: Path, inventory: InventoryFile, present: PresentSite | None, signing_key: Path | None
-) -> tuple[Completeness, Answer | None]:
-    """Return the same, and the answer that a record gives the owner."""
+class Standing(NamedTuple):
+    """What a record would say."""
+
+    completeness: Completeness
+    answer: Answer | None
+    regression: str
+
+
+def standing_after_run(
+    folder: Path, inventory: InventoryFile, present: PresentSite | None = None, signing_key: Path | None = None
+) -> Standing:
+    """Return the same, with the answer for the owner, and with what has become worse."""
     status = status_after(folder, inventory, present, LiveClock().utc())
     commands = NextCommands(inventory, folder.parents[1], signing_key)
     next_steps = tuple(steps(status, commands, status.evidence.present.repairs))
-    return replace(completeness(status), steps=next_steps), owners_answer(status)
+    progress = replace(completeness(status), steps=next_steps)
+    return Standing(progress, owners_answer(status), about_regression(status, commands))
+
+
+def about_regression(status: Status, commands: NextCommands) -> str:
+    """Return what has become worse, and what a person can do; empty if nothing has."""
+    worse = what_is_worse(status)
+    return worse and words.joined(worse, TO_DO.format(command=commands.acceptance(ACCEPT, REGRESSION)))
 
 
 def _no_runs(site: Evidence, commands: NextCommands) -> EvidenceError:

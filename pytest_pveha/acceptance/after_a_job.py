@@ -56,6 +56,7 @@ def _state(record: Json) -> dict[str, object]:
     state["proofs"] = [_cells(row, "requirement", "run") for row in record["proofs"] if row["test"]]
     state["requirements"] = [_cells(row, "id", "name", "state") for row in record["completeness"]["requirements"]]
     state["until"] = record["completeness"]["until"]
+    state["worse"] = [row for row in (record["comparison"] or {}).get("figures", ()) if row["state"] == "worse"]
     return state
 
 

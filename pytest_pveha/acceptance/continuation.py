@@ -8,6 +8,7 @@ from datetime import datetime
 from pytest_pveha.acceptance.changes import differences
 from pytest_pveha.acceptance.concessions import conceded, lowered, relaxed
 from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.regressions import regressions
 from pytest_pveha.acceptance.stored_record import Continuation, EarlierRecord
 from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.terms.completeness import Kind, State
@@ -40,8 +41,10 @@ def _was_complete(earlier: EarlierRecord) -> bool:
 
 
 def _concedes_more(status: Status, earlier: EarlierRecord) -> bool:
-    """Return whether an exception, a waiver, a relaxed objective or a lowered level is new since that record."""
+    """Return whether an exception, a waiver, a relaxed objective, a lowered level or a worse figure is new."""
     site = status.evidence
+    if regressions(status) or status.accepted_figures != earlier.accepted_figures:
+        return True
     for needed in status.having(State.EXCEPTED):
         if earlier.states.get(needed.id) != State.EXCEPTED or needed.exception not in (None, *earlier.exceptions):
             return True

@@ -5,10 +5,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
+from pytest_pveha.acceptance.comparison import seconds_by_term
 from pytest_pveha.acceptance.concessions import conceded
-from pytest_pveha.acceptance.stored_record import AcceptedGap, EarlierRecord
+from pytest_pveha.acceptance.stored_ids_and_settings import Json
+from pytest_pveha.acceptance.stored_record import AcceptedFigures, AcceptedGap, EarlierRecord, SignedTimes
 from pytest_pveha.base.errors import EvidenceError
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.judge.stored_come_back import TimeTerm
 from pytest_pveha.logbook.evidence.manifest import (
     ALLOWED_SIGNERS,
     MANIFEST,
@@ -20,6 +23,8 @@ from pytest_pveha.logbook.evidence.manifest import (
     is_plain_file,
 )
 from pytest_pveha.logbook.stored_files import stored_record
+from pytest_pveha.terms.completeness import State
+from pytest_pveha.terms.verdicts import Outcome
 lazy from pytest_pveha.logbook.evidence import sshsig
 
 RECORD_NAME: Final = re.compile(r"(\d{8}T\d{6}Z)(?:-(\d+))?")
@@ -63,7 +68,9 @@ def read_record(folder: Path, inventory: InventoryFile) -> EarlierRecord | None:
         if (content["cluster"], content["simulated"]) != (inventory.model.cluster.name, inventory.simulated):
             return None
         exceptions = tuple(map(AcceptedGap.from_json, content["exceptions"]))
-        if exceptions and content["key"]:
+        comparison = content.get("comparison") or {"before": None, "figures": (), "accepted": ()}
+        is_worse = any(row["state"] == "worse" for row in comparison["figures"])
+        if (exceptions or comparison["accepted"]) and content["key"]:
             _check_signature(folder)
         return EarlierRecord(
             folder=folder.name,
@@ -73,8 +80,23 @@ def read_record(folder: Path, inventory: InventoryFile) -> EarlierRecord | None:
             software=content["software"],
             states={row["id"]: row["state"] for row in content["completeness"]["requirements"]},
             concessions=conceded(content.get("relaxed", ()), content.get("lowered", ())),
+            signed=None if is_worse else _signed_times(folder, content),
+            before=SignedTimes(**comparison["before"]) if comparison["before"] else None,
+            accepted_figures=tuple(AcceptedFigures(**decision) for decision in comparison["accepted"]),
         )
     return None
+
+
+def _signed_times(folder: Path, content: Json) -> SignedTimes | None:
+    """Return what the record promises; None unless it is accepted. Rows before version 0.9 have no terms."""
+    if Outcome.of(content["verdict"]) is not Outcome.ACCEPTED:
+        return None
+    proven = {row["id"] for row in content["completeness"]["requirements"] if row["state"] == State.PROVEN}
+    terms = {}
+    for row in content["come_back"]["guests"] if content.get("come_back") else ():
+        if row["guest"] in proven and row.get("terms"):
+            terms[row["guest"]] = seconds_by_term(TimeTerm.each(row["terms"]))
+    return SignedTimes(folder.name, content["runs"][-1]["folder"], content["software"], terms)
 
 
 def why_not_continued(folder: Path) -> str:

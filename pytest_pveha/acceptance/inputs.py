@@ -12,10 +12,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from pytest_pveha import __version__
+from pytest_pveha.acceptance.comparison import comparison
 from pytest_pveha.acceptance.continuation import continuation
 from pytest_pveha.acceptance.earlier_records import RECORD_NAME
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.record import combine
+from pytest_pveha.acceptance.regressions import REGRESSION, with_decision
 from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.acceptance.sealed_runs import MissingRun
 from pytest_pveha.acceptance.status import Archive, evidence_of
@@ -172,7 +174,10 @@ class RecordInputs:
         """Return what the rules make of these inputs and their folders. UsageError for an unknown accepted name."""
         evidence = evidence_of(self.inventory, archive, self.present, self.at.astimezone(UTC))
         evidence = replace(evidence, zone=self.at.tzinfo)
-        return evaluate(evidence, self.accepted, earlier=self.earlier, withdrawn=self.withdrawn)
+        accepted = [name for name in self.accepted if name != REGRESSION]
+        withdrawn = [name for name in self.withdrawn if name != REGRESSION]
+        status = evaluate(evidence, accepted, earlier=self.earlier, withdrawn=withdrawn)
+        return with_decision(status, self.accepted, self.withdrawn)
 
     def record(self, status: Status) -> Record:
         """Return the record of that status."""
@@ -186,6 +191,7 @@ class RecordInputs:
             key=writer.key,
             signer=writer.signer,
             continues=continuation(status, self.earlier) if self.earlier else None,
+            comparison=comparison(status),
         )
 
 

@@ -7,7 +7,7 @@ from typing import Final, Generic, TypeVar
 
 from pytest_pveha.acceptance.proving.gaps import FORESEEN, GapCode, ProofGap
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
-from pytest_pveha.acceptance.stored_record import AcceptedGap
+from pytest_pveha.acceptance.stored_record import AcceptedFigures, AcceptedGap, EarlierRecord
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.terms import words
@@ -118,6 +118,9 @@ class StatusOf(Generic[R_co]):  # noqa: UP046 (mypy wouldn't infer the covarianc
     """The nodes that a run can take down, whether they are proven or not."""
     exceptions: tuple[AcceptedGap, ...] = ()
     """All that haven't ended, also those whose requirement has another gap now."""
+    accepted_figures: tuple[AcceptedFigures, ...] = ()
+    earlier: EarlierRecord | None = None
+    """The newest record."""
 
     def of(self, kind: Kind) -> list[R_co]:
         return [requirement for requirement in self.requirements if requirement.kind is kind]

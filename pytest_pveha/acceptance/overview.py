@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from pytest_pveha.acceptance.attestation import criteria
+from pytest_pveha.acceptance.comparison import what_is_worse
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.owners_answer import owners_answer
 from pytest_pveha.acceptance.sealed_runs import SourceRun
@@ -81,10 +82,13 @@ def site_row(status: Status) -> SiteStatus:
     if not runs:
         return SiteStatus(declared, uncounted=len(site.gaps))
     tested = [run for run in runs if run.entry.targets and not run.watched][-MOST_RUNS:]
+    summaries = [_in_short(run, with_page_one=run is tested[-1]) for run in tested]
+    if summaries:
+        summaries[-1] = replace(summaries[-1], regression=_regression(status, summaries[-1]))
     return SiteStatus(
         declared,
         latest=_in_short(runs[-1]),
-        tested=tuple(_in_short(run, with_page_one=run is tested[-1]) for run in tested),
+        tested=tuple(summaries),
         proof=max((run.began.isoformat() for run in runs if run.entry.proofs), default=None),
         proven=len(status.having(State.PROVEN)),
         provable=len(status.requirements),
@@ -94,6 +98,12 @@ def site_row(status: Status) -> SiteStatus:
         unprovable=tuple(words.clean(f"{gap.name}: {gap.explanation}") for gap in status.unprovable),
         acceptance=_acceptance(status),
     )
+
+
+def _regression(status: Status, last_test: RunSummary) -> str:
+    """Return what is worse than before. A run's own words count until the signer accepts its figures."""
+    is_accepted = any(decision.last_run >= last_test.folder for decision in status.accepted_figures)
+    return what_is_worse(status) or ("" if is_accepted else last_test.regression)
 
 
 def _acceptance(status: Status) -> AcceptanceState:

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from pytest_pveha.acceptance import standby
+from pytest_pveha.acceptance.comparison import about_worse_figures
 from pytest_pveha.acceptance.model import READY
 from pytest_pveha.acceptance.stored_record import ClassicRow, ConsentRow, Incident, Record, ResultRow
 from pytest_pveha.judge import display_names
@@ -205,6 +206,7 @@ def how_to_sign(record: Record) -> str:
 def _notes(record: Record) -> Iterator[str]:
     """Yield what a signer must know. The tables behind page one have each item."""
     yield from record.unchecked
+    yield from about_worse_figures(record)
     if record.standby:
         yield record.standby.unproven
     yield from _why_excepted(record.completeness)[: summary.MOST_CAUSES]

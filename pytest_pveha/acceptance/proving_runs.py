@@ -77,9 +77,8 @@ def with_proving_runs(status: Status) -> AdvisedStatus:
             requirements.append(AdvisedRequirement(**values, proving_run=runs.of(requirement)))
         else:
             requirements.append(AdvisedRequirement(**values, retry=runs.of(requirement)))
-    return StatusOf(
-        status.evidence, tuple(requirements), status.verdict, status.until, status.testable_nodes, status.exceptions
-    )
+    values = {field.name: getattr(status, field.name) for field in fields(status) if field.name != "requirements"}
+    return StatusOf(requirements=tuple(requirements), **values)
 
 
 def needed_runs(status: AdvisedStatus, kind: Kind) -> Iterator[ProvingRun]:

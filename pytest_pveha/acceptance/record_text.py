@@ -7,6 +7,7 @@ from enum import Enum
 from typing import Any, Final
 
 from pytest_pveha.acceptance import standby, untested
+from pytest_pveha.acceptance.comparison import table_rows
 from pytest_pveha.acceptance.page_one import grantor, limit, page_one, slower_restore, word
 from pytest_pveha.acceptance.signed_page import fit_on_page_one, signed_page
 from pytest_pveha.acceptance.stored_ids_and_settings import same_id
@@ -186,7 +187,7 @@ def _since_the_last(record: Record) -> RecordTable:
             ["Changed", _lines(*changes) or "no version, setting or state"],
             ["Proven since", _some(earlier.proven, 12) if earlier.proven else "nothing"],
         ]
-    return RecordTable(SINCE_THE_LAST, FACTS, rows)
+    return RecordTable(SINCE_THE_LAST, FACTS, [*rows, *table_rows(record)])
 
 
 def _without_proof(progress: Completeness) -> RecordTable:

@@ -7,9 +7,10 @@ from typing import Final, NamedTuple
 
 from pytest_pveha.acceptance.exceptions import excepted
 from pytest_pveha.acceptance.known_boots import had_boot, has_boot, timed_in
+from pytest_pveha.acceptance.measuring_again import kinds_to_boot, new_measurements
 from pytest_pveha.acceptance.model import READY, Status
 from pytest_pveha.acceptance.new_services import has_new_service_since
-from pytest_pveha.acceptance.node_turns import nodes_to_lose
+from pytest_pveha.acceptance.node_turns import node_turns, nodes_to_lose
 from pytest_pveha.acceptance.proving.gaps import MAY_LACK_SERVICES, NEED_DID_NOT_JOIN, NEW_SERVICES, SERVICES_UNSEEN
 from pytest_pveha.acceptance.proving.guest_needs import SEEN_IN_A_COPY
 from pytest_pveha.acceptance.proving.unseen_services import NOT_SHOWN_BY_A_BOOT
@@ -33,6 +34,7 @@ from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.judge.endings import STOPPED
 from pytest_pveha.logbook.kinds import RecoveryTimes
 from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.pytest_ids import function_of, target_of, without_target
 from pytest_pveha.terms.refusals import TOO_LATE
 from pytest_pveha.terms.verdicts import Outcome, is_test
@@ -117,6 +119,7 @@ def due_steps(
     pursued = [reason for reason in reasons if not reason.is_given_up]
     if pursued:  # otherwise these VMs would stay unproven until the next window
         pursued += job.copies_after_update(untried_hardware)
+        pursued += job.copies_to_compare({reason.restore for reason in pursued})
     due_tests, due_nodes = _due_tests_and_nodes(job, pursued, losses, tried)
     return replace(due, only=sorted(job.selected[name] for name in due_tests), nodes=sorted(due_nodes))
 
@@ -130,7 +133,8 @@ def _without_settled_resets(site: Evidence, tests: Sequence[str]) -> list[str]:
 def with_new_consent(status: Status) -> Status:
     """Return the status after a new consent. That edits the inventory, so a job tries again what it has given up."""
     site = status.evidence
-    return evaluate(replace(site, inventory=replace(site.inventory, sha256="")))
+    renewed = evaluate(replace(site, inventory=replace(site.inventory, sha256="")))
+    return replace(renewed, accepted_figures=status.accepted_figures)
 
 
 def _due_tests_and_nodes(
@@ -156,12 +160,23 @@ def _due_tests_and_nodes(
         tests.add(result.id)
         if job.selected[result.id] in losses or function_of(result.id) == WATCHDOG_TEST:
             nodes |= result.targets.intersection(job.reached)
-    tests = _with_due_targets(job, tests, due_functions, losses)
+    repeated = {reason.repeats for reason in reasons if reason.repeats}
+    tests = _with_due_targets(job, tests | repeated, due_functions, losses)
+    if nodes and repeated:
+        roles = {target_of(test) for test in tests if job.selected[test] in losses}
+        nodes = _with_further_nodes(job, nodes, len(roles))
     # a reason that names neither a test nor a restore is about a node, a step or a guest's failover
-    needs_a_loss = any(not reason.test and not reason.restore for reason in reasons)
+    needs_a_loss = any(not (reason.test or reason.restore or reason.repeats) for reason in reasons)
     if needs_a_loss and losses and not nodes:  # any node's turn will do
         tests.add(same_id(losses[0]))
     return tests, nodes
+
+
+def _with_further_nodes(job: _Job, nodes: set[str], count: int) -> set[str]:
+    """Return the nodes, and as many of the next in turn as so many power losses need."""
+    turns = node_turns(job.status)
+    others = sorted(turns.keys() & set(job.reached) - nodes, key=lambda node: (turns[node], node))
+    return nodes.union(others[: max(0, count - len(nodes))])
 
 
 def _unpassed_results(job: _Job, functions: Collection[str]) -> Iterator[Result]:
@@ -203,7 +218,7 @@ def _reasons(job: _Job) -> list[_Reason]:
     found = [*job.tests(), *job.steps(), *job.nodes()]
     # a run for a new guest would repeat all that the job has given up, unless it only restores
     is_stuck = _is_stuck(found)
-    found += [reason for reason in job.guests() if reason.restore or not is_stuck]
+    found += [reason for reason in (*job.guests(), *job.regressions()) if reason.restore or not is_stuck]
     # give everything up if the last runs were all killed
     if found and len(job.killed) >= TRIES:
         return [_Reason(f"The last {len(job.killed)} runs were killed before their end.", is_given_up=True)]
@@ -251,6 +266,9 @@ class _Reason(NamedTuple):
     node: str = ""
     """The node that must be lost, unless another stands for it."""
     is_step: bool = False
+    """Whether no other node can stand for that one."""
+    repeats: str = ""
+    """The id of a test that must run with that very target."""
 
 
 @dataclass(frozen=True)
@@ -483,6 +501,28 @@ class _Job:
             booted_in = timed_in(self.site, guest.id)
             if booted_in is not None and self.site.stale_runs[booted_in]:
                 yield from (reason for reason in self._restore(guest, guest.id) if not reason.is_given_up)
+
+    def copies_to_compare(self, due: Collection[str]) -> Iterator[_Reason]:
+        """Yield a restore of a VM and of a container, unless one is ``due`` or has booted on the present software."""
+        kinds = kinds_to_boot(self.site) - {GuestId.of(target_of(test)).kind for test in due}
+        for test in self.selected:
+            sid = target_of(test)
+            kind = GuestId.of(sid).kind
+            if kind not in kinds or test != self.site.restore_test(sid) or not self.site.copied_in(sid):
+                continue
+            if restores_in_vain(self.site, sid) < TRIES:
+                kinds.remove(kind)
+                yield _Reason(f"The update may have slowed the boot of {sid}.", restore=test)
+
+    def regressions(self) -> Iterator[_Reason]:
+        """Yield a reason for each worse figure that is due, and that this run can measure."""
+        for again in new_measurements(self.record):
+            if again.restore in self.selected:
+                yield _Reason(again.why, restore=again.restore)
+            elif again.restore or (again.test and again.test not in self.selected):
+                continue
+            elif self._can_take_down(again.node):
+                yield _Reason(again.why, node=again.node, is_step=True, repeats=again.test)
 
     def _can_take_down(self, node: str) -> bool:
         """Return whether this run can take ``node`` down. If ``node`` is empty, any node will do."""

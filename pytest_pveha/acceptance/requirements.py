@@ -81,7 +81,8 @@ def evaluate(
     requirements = _with_exceptions(site, requirements, exceptions)
     verdict = _verdict(site, requirements)
     until = _last_day(site, requirements)
-    return StatusOf(site, tuple(requirements), verdict, until, testable_nodes, tuple(exceptions.values()))
+    status = StatusOf(site, tuple(requirements), verdict, until, testable_nodes, tuple(exceptions.values()))
+    return replace(status, earlier=earlier, accepted_figures=earlier.accepted_figures) if earlier else status
 
 
 # --- 7 and 8: the signer accepts only what no run can prove, and never everything

@@ -13,6 +13,7 @@ from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.stored_tests import Claim
 from pytest_pveha.logbook.evidence import timestamp
 from pytest_pveha.results.report.owners_question import Answer
+from pytest_pveha.results.report.stored_run import ComparedFigure
 from pytest_pveha.results.report.verdict_values import ClassicTest
 from pytest_pveha.terms.completeness import Completeness, Kind
 from pytest_pveha.terms.durations import length
@@ -206,6 +207,46 @@ class AcceptedGap:
 
 
 @dataclass(frozen=True)
+class AcceptedFigures:
+    """A person has accepted all figures that were worse after one run. Later ones are compared with those."""
+
+    last_run: str
+    """That run's folder."""
+    given: str
+    """The day on which the person did."""
+    figures: str
+    """In words."""
+
+
+@dataclass(frozen=True)
+class SignedTimes:
+    """What an accepted record promised."""
+
+    folder: str
+    last_run: str
+    software: Mapping[str, str]
+    terms: Mapping[str, Mapping[str, float]]
+    """Each proven guest → the name of each term of its time → its seconds."""
+
+
+@dataclass(frozen=True)
+class RecordComparison:
+    """How the record compares with the last accepted one from before the update."""
+
+    before: SignedTimes | None
+    lead: str
+    """The signed time, now and then; empty unless both records prove a guest."""
+    figures: Sequence[ComparedFigure]
+    changes: Sequence[str]
+    """What changed since the worse figures were last as usual."""
+    accepted: Sequence[AcceptedFigures]
+
+    @property
+    def worse(self) -> list[ComparedFigure]:
+        return [row for row in self.figures if row.state == "worse"]
+
+
+@dataclass(frozen=True)
 class EarlierRecord:
     """What a record takes from the one that it continues. inputs.json has it."""
 
@@ -220,11 +261,22 @@ class EarlierRecord:
     """The id of each requirement → its state."""
     concessions: tuple[str, ...] = ()
     """Its relaxed objectives and lowered levels; see ``conceded``."""
+    signed: SignedTimes | None = None
+    """Its own times, if it was accepted, and no figure was worse."""
+    before: SignedTimes | None = None
+    """Those that it was compared with."""
+    accepted_figures: tuple[AcceptedFigures, ...] = ()
 
     @classmethod
     def from_json(cls, row: Json) -> EarlierRecord:
-        exceptions = tuple(map(AcceptedGap.from_json, row["exceptions"]))
-        return cls(**{**row, "exceptions": exceptions, "concessions": tuple(row.get("concessions", ()))})
+        parsed = {
+            "exceptions": tuple(map(AcceptedGap.from_json, row["exceptions"])),
+            "concessions": tuple(row.get("concessions", ())),
+            "signed": SignedTimes(**row["signed"]) if row.get("signed") else None,
+            "before": SignedTimes(**row["before"]) if row.get("before") else None,
+            "accepted_figures": tuple(AcceptedFigures(**decision) for decision in row.get("accepted_figures", ())),
+        }
+        return cls(**{**row, **parsed})
 
 
 @dataclass(frozen=True)
@@ -421,6 +473,7 @@ class Record:
     key: str | None = None
     signer: str | None = None
     continues: Continuation | None = None
+    comparison: RecordComparison | None = None
 
     @property
     def outcome(self) -> Outcome:

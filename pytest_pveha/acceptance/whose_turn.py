@@ -3,6 +3,7 @@
 from typing import Final
 
 from pytest_pveha.acceptance.known_boots import has_boot
+from pytest_pveha.acceptance.measuring_again import new_measurements
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.new_services import new_services
 from pytest_pveha.acceptance.node_turns import node_turns
@@ -12,11 +13,13 @@ from pytest_pveha.acceptance.proving_runs import (
     needed_runs,
     with_proving_runs,
 )
+from pytest_pveha.acceptance.regressions import regressions
 from pytest_pveha.acceptance.repetition import may_be_repaired, restores_in_vain
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.faults.crash import DaemonKilled, DaemonsFrozen
 from pytest_pveha.results.history import History
 from pytest_pveha.results.history.agenda import Agenda
+from pytest_pveha.results.history.figures import BOOT
 from pytest_pveha.run.selection.covering import WATCHDOG
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.pytest_ids import function_of, target_of
@@ -36,12 +39,13 @@ def agenda(status: Status) -> Agenda:
     status = with_proving_runs(status)
     site = status.evidence
     tested = [run for run in site.runs if run.entry.targets and not run.watched]
+    slow_boots = {worse.now.sample.subject for worse in regressions(status) if worse.now.sample.of == BOOT}
     return Agenda(
         node_turns=node_turns(status),
         due_tests=due_tests(status),
         last_turns=_last_turns(site),
         tried_watchdogs=_tried_watchdogs(site),
-        timed_boots=frozenset(sid for sid in site.inventory.may_restart if has_boot(site, sid)),
+        timed_boots=frozenset(sid for sid in site.inventory.may_restart if has_boot(site, sid)) - slow_boots,
         proven_guests=frozenset(guest.id for guest in status.of(Kind.GUEST) if guest.state is State.PROVEN),
         failed_shutdowns=site.failed_shutdowns,
         is_begun=bool(tested),
@@ -49,6 +53,7 @@ def agenda(status: Status) -> Agenda:
         why_lacking=next((needed.why for needed in status.due if needed.why), ""),
         is_late=bool(tested and site.why_old(tested[-1])),
         unchecked=site.present.unchecked,
+        accepted_runs=[decision.last_run for decision in status.accepted_figures],
     )
 
 
@@ -61,6 +66,7 @@ def due_tests(status: AdvisedStatus) -> frozenset[str]:
     tries = {sid: restores_in_vain(site, sid, of_newest_backup=bool(new_services(site, sid))) for sid in sids}
     due = {site.restore_test(sid) for sid in sids if tries[sid] < TRIES}
     due |= {site.restore_test(guest.id) for guest in status.of(Kind.GUEST) if may_be_repaired(site, guest)}
+    due |= {again.restore for again in new_measurements(status) if again.restore}
     for result in site.fresh:
         if result.outcome not in (Outcome.ACCEPTED, Outcome.NOT_PROVEN):
             due.add(result.id)

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.acceptance.advice import after_run, with_answer_after_run
+from pytest_pveha.acceptance.advice import Standing, standing_after_run
 from pytest_pveha.acceptance.earlier_records import record_folders
 from pytest_pveha.acceptance.folder import ComingRecord, link_from_run
 from pytest_pveha.acceptance.overview import list_open_run
@@ -24,7 +24,6 @@ from pytest_pveha.logbook.kinds import FaultInject, NodeUpdate, RunClose
 from pytest_pveha.logbook.open_runs import open_changes, open_faults
 from pytest_pveha.results.report import last_screen, terminal
 from pytest_pveha.results.report.last_screen import Need, Part
-from pytest_pveha.results.report.owners_question import Answer
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import Summary, summarise
 from pytest_pveha.results.report.terminal import Styled, by_hand
@@ -35,7 +34,7 @@ from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection import remaining_tests
 from pytest_pveha.staging.moves import rebalancing
 from pytest_pveha.terms import words
-from pytest_pveha.terms.completeness import Completeness, NextStep, State
+from pytest_pveha.terms.completeness import NextStep, State
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range
 from pytest_pveha.terms.expectations import REBOOT_ENDS
@@ -70,10 +69,11 @@ def outlook(
     """
     completeness = None
     answer = None
+    regression = ""
     if run.asked.destructive and (not run.declared.updating or record or _has_outdated_record(run, verdict)):
         # the completeness is only advice, so an error in it must not spoil this run's record
         with contextlib.suppress(OSError, ValueError, LookupError, TypeError, PvehaError):
-            completeness, answer = _standing(progress, run, record)
+            completeness, answer, regression = _standing(progress, run, record)
     steps = _how_to_continue(run, verdict, arguments, progress.path(run.folder))
     if _is_updating(run, verdict):  # its command isn't stored, because it may hold a secret
         steps.append(NextStep("Continue the update: repeat its command with --continue.", ()))
@@ -88,16 +88,17 @@ def outlook(
         "next": [asdict(step) for step in steps],
         "record": record and link_from_run(record.name),
         "answer": answer and asdict(answer),
+        "regression": regression,
         "nights_left": nights,
     }
 
 
-def _standing(progress: Progress, run: Run, record: ComingRecord | None) -> tuple[Completeness, Answer | None]:
-    """Return how far the acceptance has come, and the owner's answer of the record that follows, if one does."""
+def _standing(progress: Progress, run: Run, record: ComingRecord | None) -> Standing:
+    """Return how far the acceptance has come. The owner's answer is that of the record that follows, if one does."""
     if record is None:
-        return after_run(run.folder, run.declared), None
+        return standing_after_run(run.folder, run.declared)._replace(answer=None)
     with progress.busy("reading the cluster for the acceptance record"):
-        return with_answer_after_run(run.folder, record.inventory, record.present, record.signing_key)
+        return standing_after_run(run.folder, record.inventory, record.present, record.signing_key)
 
 
 def conclude(

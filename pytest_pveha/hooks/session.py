@@ -11,9 +11,11 @@ from typing import Any, NoReturn
 
 import pytest
 
+from pytest_pveha.acceptance.advice import about_regression
 from pytest_pveha.acceptance.after_a_job import mark_end_of_job
 from pytest_pveha.acceptance.folder import ComingRecord
 from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.next_runs import NextCommands
 from pytest_pveha.acceptance.overview import list_site
 from pytest_pveha.acceptance.repetition import DueRun, due_run, due_steps, with_new_consent
 from pytest_pveha.base.clock import LiveClock
@@ -358,12 +360,15 @@ class RunSession:
         mark_end_of_job(reports(self._config) / inventory.name)
         if not due.is_finished:
             self._progress.prose(incomplete_note)
-        # no run opens, so warn here of an expiring token, consent or certificate
-        notices = self._end.notices = job_words.notices(self._fails_on, present.renewals)
+        # no run opens, so warn here of worse figures, and of an expiring token, consent or certificate
+        commands = NextCommands(inventory, reports(self._config), given_key(self._config))
+        regression = about_regression(self._selected.look.status, commands)
+        notices = self._end.notices = job_words.notices(self._fails_on, present.renewals, regression=regression)
         self._entries.add_notices(notices)
         if warnings := terminal.notices(notices):
             self._progress.show(warnings)
-            self._notify(inventory, "renewal", job_words.exit_code_of(notices), [line.text for line in warnings])
+            word = Notice.RENEWAL if present.renewals else Notice.REGRESSION
+            self._notify(inventory, word, job_words.exit_code_of(notices), [line.text for line in warnings])
 
     def _end_unproven(self, inventory: InventoryFile, why: str) -> NoReturn:
         """End the session without a run. If it answers for the record, JUnit has that as a failure."""

@@ -22,8 +22,8 @@ from pytest_pveha.logbook.evidence.seal import NO_KEY, seal
 from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.logbook.private_files import private_file
 from pytest_pveha.logbook.unsealed import UnsealedRun, UnsealedRuns
-from pytest_pveha.results.comparison.baseline import choose
-from pytest_pveha.results.comparison.comparison import between, trend
+from pytest_pveha.results.comparison.baseline import choose, is_chosen
+from pytest_pveha.results.comparison.comparison import between, trend, with_usual
 from pytest_pveha.results.history import History, HistoryEntry, remember
 from pytest_pveha.results.history.entry import entry
 from pytest_pveha.results.report import files, junit
@@ -61,6 +61,7 @@ class ResultFiles:
         self.comparison: dict[str, Any] | None = None
         """How the run compares with an earlier one, as environment.json has it."""
         self._baseline: HistoryEntry | None = None
+        self._is_baseline_chosen = False
         self.unsealed = UnsealedRuns(inventory.key)
         self.is_registered = False
         """Whether ``pveha heal`` would seal the run if this process didn't."""
@@ -76,6 +77,7 @@ class ResultFiles:
         """Choose the earlier run to compare this one with; see ``baseline.choose``."""
         site = self.root / self._inventory.name
         self._baseline = choose(site, history.entries, wanted, destructive=destructive, watched=watched)
+        self._is_baseline_chosen = watched or is_chosen(site, wanted)
 
     def write(
         self, run: Run, verdict: Verdict, finished: str, more: Callable[[], dict[str, Any]] = dict
@@ -198,8 +200,12 @@ class ResultFiles:
         if not this_run.samples:
             return None
         comparable_runs = [other for other in run.asked.history.entries if other.watched == this_run.watched]
-        baseline_folder = run.folder.parent / self._baseline.folder
-        comparison = between(run.folder, this_run, baseline_folder, self._baseline, comparable_runs)
+        if self._is_baseline_chosen:
+            baseline_folder = run.folder.parent / self._baseline.folder
+            comparison = between(run.folder, this_run, baseline_folder, self._baseline, comparable_runs)
+        else:
+            accepted = run.asked.history.agenda.accepted_runs
+            comparison = with_usual(run.folder, this_run, self._baseline, comparable_runs, accepted)
         return comparison.to_json() | {"trend": trend(run.folder.parent, comparable_runs, this_run)}
 
     def seal(self, run: Run) -> list[str]:

@@ -12,6 +12,7 @@ lazy from pytest_pveha.acceptance.after_a_job import take_mark_of_job
 lazy from pytest_pveha.acceptance.folder import PAGE, write_record
 lazy from pytest_pveha.acceptance.new_outages import search_journals
 lazy from pytest_pveha.acceptance.record_text import BEFORE_YOU_SIGN, FACTS, AcceptanceDocument
+lazy from pytest_pveha.acceptance.regressions import REGRESSION
 lazy from pytest_pveha.acceptance.requirements import by_name
 lazy from pytest_pveha.base.extensions import load_usable
 lazy from pytest_pveha.inventory import load
@@ -46,7 +47,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         type=_names,
         default=[],
         help="the tests, nodes and guests that can't be proven here and that the signer accepts, with commas; "
-        "later records keep that for up to a year",
+        "later records keep that for up to a year. The name regression accepts the figures that have become worse",
     )
     parser.add_argument(
         "--withdraw", metavar="NAMES", action="extend", type=_names, default=[], help="end an earlier --accept of these"
@@ -81,8 +82,12 @@ def run(options: argparse.Namespace, *, brief: bool = False) -> int:
         only_if_changed=follows_a_job and not is_a_person,
     )
     gc.freeze()  # the runs stay to the end, and searching them for garbage at the exit takes long
+    status = written.status
     for name in options.accept:
-        if by_name(name, written.status.requirements).is_due:
+        if name == REGRESSION:
+            if status.accepted_figures == (status.earlier.accepted_figures if status.earlier else ()):
+                complain(f"--accept {name} has no effect: no figure is worse than before")
+        elif by_name(name, status.requirements).is_due:
             complain(f"--accept {name} has no effect: it has failed, or it can still be proven")
     page = written.page
     if brief:

@@ -45,6 +45,11 @@ def choose(
     return _named(site, entries, wanted)
 
 
+def is_chosen(site: Path, wanted: str | None) -> bool:
+    """Return whether a person has named or pinned the baseline. The arguments are those of ``choose``."""
+    return (wanted or pinned(site) or LAST_ACCEPTED) != LAST_ACCEPTED
+
+
 def _named(site: Path, entries: Sequence[HistoryEntry], wanted: str) -> HistoryEntry:
     """Return the run with that id or folder. Raises UsageError if there is none."""
     name = Path(wanted).name

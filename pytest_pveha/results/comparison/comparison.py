@@ -1,6 +1,6 @@
 """The comparison of a run with its baseline, and the trend of the last runs, as reports show them."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -9,12 +9,12 @@ from typing import Any, Final
 from pytest_pveha.logbook.stored_files import stored_verdict
 from pytest_pveha.results.comparison.baseline import up_to
 from pytest_pveha.results.comparison.changes import changes, opening, updates
-from pytest_pveha.results.comparison.noise import ROUNDS, Compared, compare
+from pytest_pveha.results.comparison.noise import ROUNDS
+from pytest_pveha.results.comparison.yardstick import Compared, Yardstick, measurements, rows
 from pytest_pveha.results.history.entry import HistoryEntry
-from pytest_pveha.results.history.samples import Sample
 from pytest_pveha.results.report.key_figures import figures
+from pytest_pveha.results.report.stored_run import ComparedFigure
 from pytest_pveha.results.report.verdict_values import read_verdict
-from pytest_pveha.terms.replaced_guests import is_replaced
 
 _RUNS: Final = 10
 """How many runs a trend has."""
@@ -25,9 +25,10 @@ class Comparison:
     """A run compared with an earlier one."""
 
     baseline: HistoryEntry
+    """If any figure is or was worse, and nobody has chosen a run, this is the last run in which it was as usual."""
     runs: int
     """How many earlier runs showed the usual range, with the baseline."""
-    rows: tuple[Compared, ...]
+    rows: tuple[ComparedFigure, ...]
     """The worst first."""
     changes: tuple[str, ...]
     """What changed on the site between the two runs."""
@@ -53,26 +54,43 @@ def between(
     new: Path, entry: HistoryEntry, old: Path, baseline: HistoryEntry, earlier: Sequence[HistoryEntry]
 ) -> Comparison:
     """Compare two runs whose folders may lie anywhere. Earlier runs are those before both."""
-    usual = up_to(baseline, [run for run in earlier if run.folder < entry.folder])
-    before = []
-    for run in usual:
-        for sample in _samples(run):
-            if not _is_of_former_guest(sample, run, entry):
-                before.append(sample)
-    rows = compare(before, _samples(entry))
-    return Comparison(baseline, len(usual), tuple(rows), tuple(changes(opening(old), opening(new))))
+    yardstick = Yardstick.of(up_to(baseline, [run for run in earlier if run.folder < entry.folder])[:-1])
+    yardstick.add(baseline, is_trusted=True)
+    yardstick.accept()
+    runs = yardstick.runs
+    compared = _compare(entry, baseline, yardstick)
+    return Comparison(baseline, runs, tuple(rows(compared)), tuple(changes(opening(old), opening(new))))
 
 
-def _is_of_former_guest(sample: Sample, run: HistoryEntry, later: HistoryEntry) -> bool:
-    """Return whether another guest has the number of the sample's guest in the later run."""
-    return is_replaced(run.identities.get(sample.subject, ""), later.identities.get(sample.subject, ""))
+def with_usual(
+    new: Path, entry: HistoryEntry, baseline: HistoryEntry, earlier: Sequence[HistoryEntry], accepted: Collection[str]
+) -> Comparison:
+    """Compare a run with what is usual on its site, as the record does. ``accepted`` is as for ``Yardstick.of``."""
+    yardstick = Yardstick.of(earlier, accepted)
+    runs = yardstick.runs
+    were_worse = yardstick.worse
+    compared = _compare(entry, baseline, yardstick)
+    keys = {figure.now.figure.key for figure in (*were_worse, *yardstick.worse)}
+    faster_runs = [now.before.run for now in compared if now.before and now.now.figure.key in keys]
+    baseline = min(faster_runs, key=lambda run: run.folder, default=baseline)
+    changed = changes(opening(new.parent / baseline.folder), opening(new))
+    return Comparison(baseline, runs, tuple(rows(compared)), tuple(changed))
 
 
-def _samples(run: HistoryEntry) -> list[Sample]:
-    """Return the run's samples, with one name for all test guests. They are alike, and their nodes take turns."""
-    return [
-        sample._replace(subject="test guest") if sample.subject in run.test_guests else sample for sample in run.samples
-    ]
+def _compare(entry: HistoryEntry, baseline: HistoryEntry, yardstick: Yardstick) -> list[Compared]:
+    compared = yardstick.add(entry)
+    return [*compared, *_missing(entry, baseline, yardstick, compared)]
+
+
+def _missing(
+    entry: HistoryEntry, baseline: HistoryEntry, yardstick: Yardstick, compared: Sequence[Compared]
+) -> Iterator[Compared]:
+    """Yield what the run didn't measure. One without figures, such as a readiness run, lacks only the baseline's."""
+    known = [*measurements(baseline), *(last.now for last in yardstick.newest if entry.figures)]
+    measured = {figure.now.figure.key for figure in compared}
+    for key, measurement in {measurement.figure.key: measurement for measurement in known}.items():
+        if key not in measured:
+            yield Compared("missing", measurement)
 
 
 def trend(site: Path, earlier: Sequence[HistoryEntry], now: HistoryEntry) -> list[dict[str, Any]]:

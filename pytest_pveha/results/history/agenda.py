@@ -34,6 +34,8 @@ class Agenda:
     """Whether even the last run with a fault is too old to count."""
     unchecked: Sequence[str] = ()
     """A sentence for each thing that couldn't be read from the site."""
+    accepted_runs: Sequence[str] = ()
+    """The folders of the runs after which the signer has accepted the worse figures."""
 
     def without(self, sids: Collection[str]) -> Agenda:
         """Return the agenda in which these guests have never had a turn."""

@@ -17,6 +17,7 @@ from pytest_pveha.judge.tested_nodes import node_verdicts
 from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.json_models import Shape, model
 from pytest_pveha.logbook.kinds import EventLine, FaultPlan, Note, PlanLine, RecoveryTimes, TestClose, TestOpen, Trial
+from pytest_pveha.results.history.figures import Figure, figures
 from pytest_pveha.results.history.samples import GUEST_START, Sample, samples
 from pytest_pveha.results.history.software import software_of
 from pytest_pveha.terms.finding import Finding
@@ -65,6 +66,8 @@ class HistoryEntry(Shape):
     """The accepted tests."""
     samples: tuple[Sample, ...] = ()
     """What the run measured."""
+    figures: tuple[Figure, ...] = ()
+    """What it measured of that which an update can slow."""
     software: Mapping[str, str] = field(default_factory=dict)
     """What the nodes run: part → version, with the nodes if they differ (``software_of``)."""
     tried: tuple[str, ...] = ()
@@ -130,6 +133,7 @@ def entry(folder: str, lines: list[Line], verdict: Verdict, facts: RunFacts | No
     facts = facts or gather(lines)
     opened = facts.opened
     tests = verdict.tests
+    measured = tuple(samples(facts, lines, tests))
     return HistoryEntry(
         folder=folder,
         site=opened.site,
@@ -141,7 +145,8 @@ def entry(folder: str, lines: list[Line], verdict: Verdict, facts: RunFacts | No
         provable=provable(facts),
         seconds=_seconds(lines, tests),
         accepted=tuple(plain(test.id) for test in tests if test.is_accepted),
-        samples=tuple(samples(facts, lines, tests)),
+        samples=measured,
+        figures=tuple(figures(facts, measured, verdict.production.test_guests)),
         software=software_of((facts.updated_software or opened).to_json()),
         tried=_tried(lines),
         forecasts=_forecasts(facts, tests),

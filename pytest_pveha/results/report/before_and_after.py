@@ -1,15 +1,16 @@
 """The part of page one that says what has changed since the run with which this one is compared."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from pytest_pveha.results.report import comparison_text, result_texts
+from pytest_pveha.results.report import comparison_text
 from pytest_pveha.results.report.key_figures import KeyFigure, key_figures
 from pytest_pveha.results.report.stored_run import ComparedFigure, StoredComparison, StoredRun
 from pytest_pveha.terms import words
 
 _MOST_ROWS: Final = 5
-_RESULTS: Final = {"watch": "worse once", "unclear": "may be chance"}
+_RESULTS: Final = {"watch": "may be worse", "unclear": "may be chance"}
 """Words of ``pveha compare`` that a reader of page one wouldn't understand."""
 
 
@@ -37,7 +38,7 @@ class BeforeAndAfter:
 def before_and_after(run: StoredRun) -> BeforeAndAfter | None:
     """Return the comparison for page one; None unless an update, a slower figure or a failure calls for it."""
     comparison = run.environment.comparison
-    since = comparison_text.since(comparison, run.verdict.verdict)
+    since = comparison_text.since(comparison, run.verdict.verdict, run.environment.guests)
     if comparison is None or since is None:
         return None
     is_updated = _is_updated(comparison) and not run.verdict.is_watched
@@ -46,7 +47,7 @@ def before_and_after(run: StoredRun) -> BeforeAndAfter | None:
     return BeforeAndAfter(
         title="Before and after the update" if is_updated else "Compared with an earlier run",
         sentence=words.sentence(since.sentence),
-        rows=tuple(map(_row, _main_rows(comparison))),
+        rows=tuple(_row(row, run.environment.guests) for row in _main_rows(comparison)),
         changes=tuple(comparison.changes),
         trend=_trend(run),
         is_regression=since.state == "worse",
@@ -70,11 +71,11 @@ def _main_rows(comparison: StoredComparison) -> list[ComparedFigure]:
     return [row for number, row in enumerate(not_always_zero) if number < _MOST_ROWS or row.of == "recovery_time"]
 
 
-def _row(row: ComparedFigure) -> ChangedFigure:
-    """Return one compared figure in page one's words. It is marked as worse even if only one event was worse."""
+def _row(row: ComparedFigure, names: Mapping[str, str]) -> ChangedFigure:
+    """Return one compared figure in page one's words. It is marked as worse even if it only may be."""
     word = comparison_text.word(row)
     return ChangedFigure(
-        name=words.capital(result_texts.measure_name(row.of)),
+        name=words.capital(words.named(comparison_text.name_of(row), names, with_ids=False)),
         before=comparison_text.value(row.before, row.unit),
         now=comparison_text.value(row.now, row.unit),
         result=_RESULTS.get(word, word),

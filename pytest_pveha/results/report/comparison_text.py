@@ -1,6 +1,6 @@
 """How a run compares with an earlier one, in words for the terminal, the ticket and the report's first screen."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -8,13 +8,16 @@ from pytest_pveha.results.report import result_texts
 from pytest_pveha.results.report.stored_run import ComparedFigure, StoredComparison
 from pytest_pveha.terms import words
 from pytest_pveha.terms.figures import quantity
-from pytest_pveha.terms.lists import abridged
+from pytest_pveha.terms.lists import abridged, listed
 
 _ROWS: Final = 3
+_SUBJECTS: Final = 2
 _CHANGES: Final = 4
 _CHANGE: Final = 90
 _ALIKE: Final = 10
 """A figure is called the same if it differs by at most so many percent."""
+_MOST_PERCENT: Final = 500
+"""A greater change is that of a figure near zero."""
 _UNCLEAR: Final = "unclear"
 
 
@@ -29,28 +32,31 @@ class RunComparison:
     """What changed on the site between the runs; empty if nothing did, or if nothing differs in the results."""
 
 
-def since(comparison: StoredComparison | None, verdict: str) -> RunComparison | None:
+def since(
+    comparison: StoredComparison | None, verdict: str, names: Mapping[str, str] | None = None
+) -> RunComparison | None:
     """Return the comparison in words; None without one.
 
     Only an accepted run is called better or no worse: what failed in another one often has no figure to compare.
+    ``names`` has those of the guests.
     """
     if comparison is None:
         return None
     rows = comparison.rows
     state = _state(comparison.rows)
     baseline = f"run {comparison.baseline.run} of {day(comparison.baseline.finished)}"
-    changed_figures = abridged([row_in_words(row) for row in rows if row.state == state], _ROWS, clauses=True)
-    compared = [result_texts.measure_name(row.of) for row in rows if row.state not in ("new", "missing")]
+    changed_figures = in_short(row for row in rows if row.state == state)
+    compared = [name_of(row) for row in rows if row.state in ("same", "better")]
     figures = f"{len(compared)} of {len(rows)} figures ({abridged(compared, _ROWS, clauses=True)})"
     accepted = words.word(verdict) == "accepted"
-    if not compared:
-        sentence = f"Not comparable with {baseline}, which measured other things"
-    elif state == "worse":
+    if state == "worse":
         sentence = f"Worse than {baseline}: {changed_figures}"
-    elif state == "watch" and accepted:
-        sentence = f"No worse than {baseline} in {figures}, except in one event: {changed_figures}"
+    elif state == "watch" and accepted and compared:
+        sentence = f"No worse than {baseline} in {figures}, but these may be worse: {changed_figures}"
     elif state == "watch":
-        sentence = f"Compared with {baseline}, one event was worse: {changed_figures}"
+        sentence = f"Compared with {baseline}, these may be worse: {changed_figures}"
+    elif not compared:
+        sentence = f"Not comparable with {baseline}, which measured other things"
     elif not accepted:
         state = "same"
         sentence = f"The comparison with {baseline} covers {figures}, and doesn't explain the verdict"
@@ -58,9 +64,27 @@ def since(comparison: StoredComparison | None, verdict: str) -> RunComparison | 
         sentence = f"Better than {baseline}: {changed_figures}"
     else:
         sentence = f"No worse than {baseline} in {figures}"
+    if state != "worse" and compared and (lacking := [name_of(row) for row in not_compared(rows) if row.subjects]):
+        sentence += f". Not compared: {abridged(lacking, _ROWS, clauses=True)}"
+    sentence = words.named(sentence, names, with_ids=False)
     if state == "same" and accepted:
         return RunComparison(state, sentence, "")
-    return RunComparison(state, sentence, _changes(comparison.changes))
+    return RunComparison(state, sentence, what_changed(comparison.changes))
+
+
+def not_compared(rows: Iterable[ComparedFigure]) -> list[ComparedFigure]:
+    return [row for row in rows if row.state in ("new", "missing")]
+
+
+def in_short(rows: Iterable[ComparedFigure]) -> str:
+    """Return the first rows with their values."""
+    return abridged(map(row_in_words, rows), _ROWS, clauses=True)
+
+
+def name_of(row: ComparedFigure) -> str:
+    """Return the row's phase or measure with its subjects: ``boot (vm:101 and vm:102)``."""
+    name = result_texts.measure_name(row.of)
+    return f"{name} ({listed(row.subjects, _SUBJECTS)})" if row.subjects else name
 
 
 def _state(rows: Sequence[ComparedFigure]) -> str:
@@ -71,7 +95,7 @@ def _state(rows: Sequence[ComparedFigure]) -> str:
     return "same"
 
 
-def _changes(changes: Sequence[str]) -> str:
+def what_changed(changes: Sequence[str]) -> str:
     if not changes:
         return "Nothing is known to have changed since then"
     shortened = [words.short(change, _CHANGE) for change in changes]
@@ -86,7 +110,7 @@ def table(comparison: StoredComparison | None) -> dict[str, Any] | None:
     for row in comparison.rows:
         before = value(row.before, row.unit)
         now = value(row.now, row.unit)
-        rows.append({"name": result_texts.measure_name(row.of), "state": word(row), "before": before, "now": now})
+        rows.append({"name": name_of(row), "state": word(row), "before": before, "now": now})
     return {
         "run": comparison.baseline.run,
         "day": day(comparison.baseline.finished),
@@ -109,7 +133,7 @@ def word(row: ComparedFigure) -> str:
 
 def row_in_words(row: ComparedFigure) -> str:
     """Return a phase or measure with its values: ``guest start 26.0 s instead of 20.0 s (+30 %)``."""
-    name = result_texts.measure_name(row.of)
+    name = name_of(row)
     before = value(row.before, row.unit)
     now = value(row.now, row.unit)
     if row.now is None:
@@ -118,7 +142,7 @@ def row_in_words(row: ComparedFigure) -> str:
         return f"{name} {now}"
     if word(row) == _UNCLEAR:
         return f"{name} {now} instead of {before}, which may be chance"
-    percent = "" if row.percent is None else f" ({row.percent:+d} %)"
+    percent = "" if row.percent is None or row.percent > _MOST_PERCENT else f" ({row.percent:+d} %)"
     return f"{name} {now} instead of {before}{percent}"
 
 

@@ -21,7 +21,7 @@ from pytest_pveha.terms.pasteable_paths import shell_word
 from pytest_pveha.terms.verdicts import Outcome
 
 REGRESSION: Final = 9
-"""Exit code with ``--pveha-fail-on regression``: accepted, but worse than the earlier run."""
+"""Exit code with ``--pveha-fail-on regression``: accepted, but worse than before."""
 WARNED: Final = 10
 """Exit code: accepted, but ``--pveha-fail-on`` names one of its warnings."""
 ACCEPTED: Final = (0, REGRESSION, WARNED)
@@ -32,24 +32,36 @@ _NOT_PROVEN: Final = verdicts.exit_code(Outcome.NOT_PROVEN)
 _LONGEST_HEADLINE: Final = 200
 
 
-def notices(fails_on: Collection[str], renewals: Sequence[str], run: StoredRun | None = None) -> list[Notice]:
+def notices(
+    fails_on: Collection[str], renewals: Sequence[str], run: StoredRun | None = None, regression: str = ""
+) -> list[Notice]:
     """Return what needs a person, whatever the verdict says. The first one with an exit code gives it to the session.
 
     Args:
         fails_on: the values of ``--pveha-fail-on``.
         renewals: the warnings about token, consent and certificates.
         run: None if nothing was due.
+        regression: what the record says about worse figures, if nothing was due. A run has stored that.
     """
     found = []
-    if run is not None and run.verdict.is_accepted:
-        compared = since(run.environment.comparison, run.verdict.verdict)
-        if Notice.REGRESSION in fails_on and compared is not None and compared.state == "worse":
-            found.append(Notice(Notice.REGRESSION, f"{compared.sentence}. {compared.changes}", REGRESSION))
-        if Notice.WARNING in fails_on and run.verdict.warnings:
-            text = "the report has a warning, and --pveha-fail-on warning allows none"
-            found.append(Notice(Notice.WARNING, text, WARNED))
+    if run is not None:
+        regression = _regression(run) if run.verdict.is_accepted else ""
+    if regression:
+        found.append(Notice(Notice.REGRESSION, regression, REGRESSION if Notice.REGRESSION in fails_on else 0))
+    if run is not None and run.verdict.is_accepted and run.verdict.warnings and Notice.WARNING in fails_on:
+        text = "the report has a warning, and --pveha-fail-on warning allows none"
+        found.append(Notice(Notice.WARNING, text, WARNED))
     renewal_code = WARNED if Notice.RENEWAL in fails_on else 0
     return [*found, *(Notice(Notice.RENEWAL, words.clean(text), renewal_code) for text in renewals)]
+
+
+def _regression(run: StoredRun) -> str:
+    """Return the record's words. Without them, the run may still be worse than one that a person has chosen."""
+    environment = run.environment
+    compared = since(environment.comparison, run.verdict.verdict, environment.guests)
+    if environment.regression or compared is None or compared.state != "worse":
+        return environment.regression
+    return f"{compared.sentence}. {compared.changes}"
 
 
 def exit_code_of(found: Sequence[Notice]) -> int:

@@ -32,6 +32,8 @@ class ComparedFigure(Shape):
     before: float | None = None
     now: float | None = None
     percent: int | None = None
+    subjects: Sequence[str] = ()
+    """The guests, nodes or roles that have this state. The values are those of the first."""
 
 
 @model
@@ -122,6 +124,8 @@ class Environment(Shape):
     """The page of the acceptance record that follows the run, as a path from the run's folder."""
     answer: Answer | None = None
     """That record's answer for the owner."""
+    regression: str = ""
+    """What the site's record says about figures that are worse than before, if there are any."""
     nights_left: int = 0
     """How many more nights the acceptance takes, if the run got ahead and then ran out of time."""
     notices: Sequence[Notice] = ()

@@ -206,7 +206,7 @@ def remarks(run: StoredRun, *, with_comparison: bool = True) -> list[str]:
 
 def comparison(run: StoredRun) -> list[str]:
     """Return how the run compares with an earlier one, and below that what has changed since; unless a notice does."""
-    compared = since(run.environment.comparison, run.verdict.verdict)
+    compared = since(run.environment.comparison, run.verdict.verdict, run.environment.guests)
     if compared is None or any(notice.kind == Notice.REGRESSION for notice in run.environment.notices):
         return []
     return [f"{compared.sentence}.", f"  {compared.changes}."] if compared.changes else [f"{compared.sentence}."]

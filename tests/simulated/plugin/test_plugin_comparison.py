@@ -35,11 +35,11 @@ def site(guest_start: int, version: str) -> str:
 
 @pytest.fixture(scope="module")
 def updated(new_bench: Callable[[], Bench]) -> tuple[Bench, list[Result]]:
-    """Three runs, and one after an update that slows the start of guests by 30 %."""
+    """Three runs, and one after an update that slows the start of guests from 20 s to 40 s."""
     bench = new_bench()
     bench.suite(KILLED)
     results = []
-    for guest_start, version in ((20, "9.1.9"), (20, "9.1.9"), (20, "9.1.9"), (26, "9.1.10")):
+    for guest_start, version in ((20, "9.1.9"), (20, "9.1.9"), (20, "9.1.9"), (40, "9.1.10")):
         bench.file("sim.yml", site(guest_start, version))
         results.append(bench.armed("-m", "destructive", "--pveha-scope", "all", *FAILS))
         assert results[-1].verdict["verdict"].startswith("accepted"), results[-1].text  # read now: the newest folder
@@ -66,15 +66,14 @@ def test_the_regression_is_reported_everywhere(updated: tuple[Bench, list[Result
     terminal = " ".join(results[-1].out.split())
     pages = (newest / "summary.md", newest / "report.html", bench.project / "reports" / "index.html")
     for text in (terminal, *(page.read_text() for page in pages)):
-        assert "Worse than run" in text
-        assert "guest start 2" in text
+        assert "Worse than before: boot (" in text
         assert "Proxmox VE: 9.1.9 → 9.1.10" in text
     for result in results[1:3]:
         assert "No worse than run" in result.out
     comparison = json.loads((newest / "environment.json").read_text())["comparison"]
     assert comparison["runs"] == 3
-    assert [row["of"] for row in comparison["rows"] if row["state"] == "worse"] == ["guest start"]
-    assert 20 <= comparison["rows"][0]["percent"] <= 40
+    assert [row["of"] for row in comparison["rows"] if row["state"] == "worse"] == ["boot"]
+    assert 70 <= comparison["rows"][0]["percent"] <= 130
 
 
 @pytest.mark.slow
@@ -85,12 +84,12 @@ def test_any_two_runs_can_be_compared(updated: tuple[Bench, list[Result]]) -> No
     for old, new, code, state in ((first, last, 1, "worse"), (first, second, 0, "same"), (last, first, 0, "better")):
         done = compare(bench, str(old), str(new))
         assert done.returncode == code, done.stdout + done.stderr
-        assert any(line.split()[:3] == [state, "guest", "start"] for line in done.stdout.splitlines()), done.stdout
+        assert any(line.split()[:2] == [state, "boot"] for line in done.stdout.splitlines()), done.stdout
     assert compare(bench, str(first), "--pin").returncode == 0
-    bench.file("sim.yml", site(26, "9.1.10"))
+    bench.file("sim.yml", site(40, "9.1.10"))
     pinned = bench.armed("-m", "destructive", "--pveha-scope", "all", *FAILS)
     assert pinned.code == 9, pinned.text
-    assert f"Worse than run {first.name.partition('-')[2]}" in pinned.out
+    assert f"Worse than run {first.name.partition('-')[2]}" in (folders(bench)[-1] / "summary.md").read_text()
     assert compare(bench, str(first), "--unpin").returncode == 0
 
 

@@ -9,10 +9,12 @@ import pytest
 from pytest_pveha.base.errors import UsageError
 from pytest_pveha.results.comparison.baseline import choose, pin, pinned, unpin, up_to
 from pytest_pveha.results.comparison.changes import changes, opening, updates
-from pytest_pveha.results.comparison.comparison import between
+from pytest_pveha.results.comparison.comparison import between, with_usual
 from pytest_pveha.results.history import HistoryEntry, read_runs
+from pytest_pveha.results.history.figures import BOOT, TEST_GUEST, with_alike_test_guests
 from pytest_pveha.results.history.samples import FENCING, GUEST_START, START_BY_HA
 from tests.support.journal_builder import changed
+from tests.unit.results.comparison.test_noise import figure
 from tests.unit.results.history.test_coverage import a_run, sealed
 
 
@@ -36,22 +38,34 @@ def test_a_run_knows_how_long_its_phases_took(tmp_path: Path) -> None:
     assert 18 <= found[GUEST_START][1] <= found[GUEST_START][2] <= 21.5
 
 
-@pytest.mark.parametrize(("test_guests", "state"), [(("vm:101", "vm:102"), "worse"), ((), "new")])
-def test_test_guests_are_compared_with_each_other(tmp_path: Path, test_guests: tuple[str, ...], state: str) -> None:
-    old, new = (replace(run, test_guests=test_guests) for run in runs(tmp_path, "accepted", "accepted"))
-    (start,) = (sample for sample in old.samples if sample.of == GUEST_START)
-    new = replace(new, samples=(start._replace(subject="vm:102", value=90, low=89, high=91),))
-    first = between(tmp_path / new.folder, new, tmp_path / old.folder, old, [old]).rows[0]
-    assert (first.of, first.state) == (GUEST_START, state)
+def test_a_run_has_a_figure_for_each_of_these_that_an_update_can_slow(tmp_path: Path) -> None:
+    (run,) = runs(tmp_path, "accepted")
+    assert {FENCING, START_BY_HA, BOOT} <= {found.sample.of for found in run.figures}
 
 
-@pytest.mark.parametrize(("identity", "state"), [("old", "worse"), ("", "worse"), ("new", "new")])
-def test_a_guest_is_not_compared_with_a_former_one_of_its_number(tmp_path: Path, identity: str, state: str) -> None:
-    old, new = (replace(run, identities={"vm:101": "old"}) for run in runs(tmp_path, "accepted", "accepted"))
-    (start,) = (sample for sample in old.samples if sample.of == GUEST_START)
-    new = replace(new, identities={"vm:101": identity}, samples=(start._replace(value=90, low=89, high=91),))
-    first = between(tmp_path / new.folder, new, tmp_path / old.folder, old, [old]).rows[0]
-    assert (first.of, first.state) == (GUEST_START, state)
+def test_test_guests_are_compared_with_each_other() -> None:
+    alike = [with_alike_test_guests(figure(5, subject=sid, setup=sid), ["vm:1", "vm:2"]) for sid in ("vm:1", "vm:2")]
+    assert alike == [figure(5, subject=TEST_GUEST)] * 2
+
+
+def test_a_second_slow_run_is_still_compared_with_the_one_before_the_update(tmp_path: Path) -> None:
+    """Unless a person has chosen the first slow one, or has accepted its figures."""
+    entries = runs(tmp_path, "accepted", "accepted", "accepted")
+    fast, slow, again = (replace(run, figures=(figure(s),)) for run, s in zip(entries, (74, 99, 99), strict=True))
+    found = with_usual(tmp_path / again.folder, again, slow, [fast, slow], accepted=())
+    assert (found.is_regression, found.baseline) == (True, fast)
+    assert not with_usual(tmp_path / again.folder, again, slow, [fast, slow], [slow.folder]).is_regression
+    assert not between(tmp_path / again.folder, again, tmp_path / slow.folder, slow, [fast, slow]).is_regression
+
+
+def test_what_a_run_did_not_measure_is_named(tmp_path: Path) -> None:
+    old, new = runs(tmp_path, "accepted", "accepted")
+    old = replace(old, figures=(*old.figures, figure(74, subject="vm:102")))
+    rows = with_usual(tmp_path / new.folder, new, old, [old], accepted=()).rows
+    assert [(row.state, row.subjects) for row in rows if row.of == BOOT] == [
+        ("same", ("vm:101",)),
+        ("missing", ("vm:102",)),
+    ]
 
 
 def test_the_last_accepted_run_that_measured_something(tmp_path: Path) -> None:

@@ -18,14 +18,17 @@ WORSE = {"rows": [{"of": "fencing", "state": "worse", "unit": "s", "before": 60,
 TOKEN = "the token expires"
 
 
-@pytest.mark.parametrize(
-    ("fails_on", "kinds", "code"),
-    [([], ["renewal"], 0), (["renewal"], ["renewal"], 10), (["renewal", "regression"], ["regression", "renewal"], 9)],
-)
-def test_only_a_notice_that_the_job_fails_on_has_an_exit_code(fails_on: list[str], kinds: list[str], code: int) -> None:
+@pytest.mark.parametrize(("fails_on", "code"), [([], 0), (["renewal"], 10), (["regression", "renewal"], 9)])
+def test_only_a_notice_that_the_job_fails_on_has_an_exit_code(fails_on: list[str], code: int) -> None:
     found = notices(fails_on, [TOKEN], StoredRun.read(VERDICT, {"comparison": WORSE}))
-    assert ([notice.kind for notice in found], exit_code_of(found)) == (kinds, code)
-    assert [entry.name for entry in junit.entries_of_notices(found)] == (kinds if code else [])
+    assert ([notice.kind for notice in found], exit_code_of(found)) == (["regression", "renewal"], code)
+    assert [entry.name for entry in junit.entries_of_notices(found)] == fails_on
+
+
+@pytest.mark.parametrize("run", [None, StoredRun.read(VERDICT, {"comparison": WORSE, "regression": "db is slower"})])
+def test_a_regression_has_the_words_of_the_record_whether_or_not_anything_was_due(run: StoredRun | None) -> None:
+    (found,) = notices(["regression"], [], run, "" if run else "db is slower")
+    assert (found.text, found.exit_code) == ("db is slower", 9)
 
 
 def test_screen_summary_page_junit_and_mail_have_each_notice() -> None:
