@@ -201,6 +201,8 @@ ANSWERS: dict[str, Point] = {
     "guest_drives": _point("the drives and devices in the guest's configuration", "guest"),
     "start_error": _point("why the guest cannot start on the node; empty: it can", "guest", "node"),
     "cloud_init_image": _point("the settings that the VM's cloud-init image has in place of the present ones", "guest"),
+    "start_seconds": _point("what the guest's start task needs beyond a moment", "guest"),
+    "migration_seconds": _point("how long the VM's live migration takes until its pause", "guest"),
     "trim_seconds": _point("how long the VM's agent trims its disks at the end of a live migration", "guest"),
     "migration_error": _point(
         "why the guest cannot move from the one node to the other; empty: it can", "guest", "node", "target"

@@ -155,6 +155,12 @@ class Record:
         """What calls for a run or a repair."""
         return [row["id"] for row in self.requirements if row["state"] in ("failed", "not proven yet")]
 
+    @property
+    def worse(self) -> list[str]:
+        """The figures that it calls worse than before, the main one first."""
+        figures = (self.stored.get("comparison") or {}).get("figures", ())
+        return [row["of"] for row in figures if row["state"] == "worse"]
+
     def ids(self, kind: str, state: str = "proven") -> list[str]:
         return [row["id"] for row in self.requirements if (row["kind"], row["state"]) == (kind, state)]
 
@@ -316,7 +322,8 @@ def check_job(record: Record, reality: Reality, *, is_idle: bool, has_run: bool 
     if unchecked and is_idle:
         yield Violation("disagree", f"--if-due succeeds without a run, although the record says: {unchecked[0]}")
     holds_for_long = record.is_complete and record.days_left * DAY > _RENEWAL * reality.interval
-    if holds_for_long and (has_run or not (is_idle or unchecked)):
+    measures_again = has_run and record.worse
+    if holds_for_long and not measures_again and (has_run or not (is_idle or unchecked)):
         yield Violation("disagree", f"The record {_summary(record)}, and --if-due runs or fails.")
 
 

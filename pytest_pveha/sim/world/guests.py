@@ -91,9 +91,12 @@ class GuestActs:
         self._say(node, by, f"<{user}> starting task {task.upid}")
         kind = guest.kind.upper()
         self._say(node, (by[0], task.pid), f"{'start VM' if kind == 'VM' else 'starting CT'} {guest.vmid}: {task.upid}")
-        seconds = guest.spec.start_seconds + self._rng.uniform(0.2, 0.35)
+        seconds = self._start_seconds(guest) + self._rng.uniform(0.2, 0.35)
         self._world.on(node, seconds, lambda: self._started(guest, node, task, ended, by), f"{guest.sid} starts")
         return task
+
+    def _start_seconds(self, guest: Guest) -> float:
+        return self._world.points.ask("start_seconds", guest.spec.start_seconds, guest)
 
     def _started(self, guest: Guest, node: Node, task: PveTask, ended: Ended, by: By) -> None:
         if not guest.content and guest.config_node == node.name and node.name not in guest.processes:
@@ -329,10 +332,10 @@ class GuestActs:
             self._world.on(node, seconds, lambda: self._arrive(move), f"{guest.sid} moves")
             return task
         sending = self._send(move, self._disk_bytes(guest, target) + guest.spec.memory_bytes)
-        seconds = self._rng.uniform(5.5, 8.5) + sending
+        seconds = self._world.points.ask("migration_seconds", self._rng.uniform(5.5, 8.5) + sending, guest)
         if any(job.guest is guest and job.target == target for job in self._replication.jobs.values()):
             seconds += guest.freeze(move.began)  # the migration runs that job first (QemuMigrate.pm, phase1)
-        if starting := guest.spec.start_seconds:  # the target's start task (QemuMigrate.pm, phase2), if it takes time
+        if starting := self._start_seconds(guest):  # the target's start task (QemuMigrate.pm, phase2), if it takes time
             there = self._world.nodes[target]
             start = self._world.open_task(there, "qmstart" if guest.kind == "vm" else "vzstart", str(guest.vmid), user)
             self._world.on(there, starting, lambda: self._world.close_task(start, "OK"), f"{guest.sid} starts there")

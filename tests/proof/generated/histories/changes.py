@@ -152,7 +152,7 @@ def as_actor(world: World, name: str) -> Iterator[None]:
 
 
 @contextmanager
-def _answer(world: World, point: str, function: Callable[..., Any]) -> Iterator[None]:
+def answered(world: World, point: str, function: Callable[..., Any]) -> Iterator[None]:
     is_in_force = True
     world.points.replace(point, lambda own, *given: function(own, *given) if is_in_force else own)
     yield
@@ -205,7 +205,7 @@ def _waived_restore(world: World, sid: str, days: int) -> AbstractContextManager
 
 
 @contextmanager
-def _updated(world: World, package: str) -> Iterator[None]:
+def updated(world: World, package: str) -> Iterator[None]:
     """Update the package on all nodes, and at the end once more: that version has the correction."""
 
     def update() -> None:
@@ -331,13 +331,13 @@ def guest_gets_other_hardware(world, guest):
 
 @change(Sort.NEWS, "packages", spares_failover=True)
 def sshd_is_updated(world, guest):
-    with _updated(world, "openssh-server"):
+    with updated(world, "openssh-server"):
         yield
 
 
 @change(Sort.NEWS, "packages")
 def corosync_is_updated(world, guest):
-    with _updated(world, "corosync"):
+    with updated(world, "corosync"):
         yield
 
 
@@ -351,26 +351,26 @@ def new_firmware_boots_no_vm(world, guest):
     def start_error(usually, other, node):
         return "the VM doesn't boot" if other.kind == "vm" and node.name != homes.get(other.vmid) else usually
 
-    with _updated(world, "pve-edk2-firmware"), _answer(world, "start_error", start_error):
+    with updated(world, "pve-edk2-firmware"), answered(world, "start_error", start_error):
         yield
 
 
 @change(Sort.DEFECT, "packages")
 def update_breaks_restores(world, guest):
-    with _updated(world, "pve-container"), _answer(world, "restore_error", lambda *_: "the archive can't be read"):
+    with updated(world, "pve-container"), answered(world, "restore_error", lambda *_: "the archive can't be read"):
         yield
 
 
 @change(Sort.DEFECT, "packages")
 def update_breaks_backups(world, guest):
     """The old backups stay readable, so only the backup of a test guest fails."""
-    with _updated(world, "pve-container"), _answer(world, "backup_error", lambda *_: "the snapshot can't be made"):
+    with updated(world, "pve-container"), answered(world, "backup_error", lambda *_: "the snapshot can't be made"):
         yield
 
 
 @change(Sort.DEFECT, "packages")
 def update_breaks_migrations(world, guest):
-    with _updated(world, "qemu-server"), _answer(world, "migration_error", lambda *_: "ERROR: migration aborted"):
+    with updated(world, "qemu-server"), answered(world, "migration_error", lambda *_: "ERROR: migration aborted"):
         yield
 
 
@@ -381,7 +381,7 @@ def update_breaks_the_guests_network(world, guest):
     def is_reachable(usually, other, node):
         return usually and node.name == homes.get(other.vmid)
 
-    with _updated(world, "ifupdown2"), _answer(world, "guest_reachable", is_reachable):
+    with updated(world, "ifupdown2"), answered(world, "guest_reachable", is_reachable):
         yield
 
 
@@ -398,7 +398,7 @@ def new_hardware_starts_only_at_home(world, guest):
         fails = node.name != home and config_of(world, other).get(key) == value
         return "the node doesn't support this hardware" if fails else usually
 
-    with _other_hardware(world, guest), _answer(world, "start_error", start_error):
+    with _other_hardware(world, guest), answered(world, "start_error", start_error):
         yield
     back_up(world)
 
@@ -449,7 +449,7 @@ def storage_fails_elsewhere(world, guest):
     def is_active(usually, storage, node):
         return usually and (storage.name != "nas" or node.name == home)
 
-    with _answer(world, "storage_active", is_active):
+    with answered(world, "storage_active", is_active):
         yield
 
 
@@ -458,7 +458,7 @@ def memory_shrinks_elsewhere(world, guest):
     vm = world.guest_of("vm:101")
     home = vm.config_node
     too_little = min(GIB, vm.spec.memory_bytes // 2)
-    with _answer(world, "node_memory", lambda size, node: size if node.name == home else too_little):
+    with answered(world, "node_memory", lambda size, node: size if node.name == home else too_little):
         yield
 
 
@@ -505,7 +505,7 @@ def vlan_is_missing_elsewhere(world, guest):
         return usually and (node.name == home or "tag=40" not in config_of(world, other).get("net0", ""))
 
     tagged = config_of(world, guest)["net0"] + ",tag=40"
-    with _configured(world, guest, "net0", tagged), _answer(world, "guest_reachable", is_reachable):
+    with _configured(world, guest, "net0", tagged), answered(world, "guest_reachable", is_reachable):
         yield
 
 
@@ -513,8 +513,8 @@ def vlan_is_missing_elsewhere(world, guest):
 def uplinks_are_unplugged_elsewhere(world, guest):
     home = guest.config_node
     with (
-        _answer(world, "uplink", lambda has_link, node: has_link and node.name == home),
-        _answer(world, "guest_reachable", lambda usually, other, node: usually and node.name == home),
+        answered(world, "uplink", lambda has_link, node: has_link and node.name == home),
+        answered(world, "guest_reachable", lambda usually, other, node: usually and node.name == home),
     ):
         yield
 
@@ -559,11 +559,11 @@ def rto_is_too_tight(world, guest):
 
 @change(Sort.HIDDEN, "fencing")
 def fencing_is_late(world, guest):
-    with _answer(world, "may_be_fenced", _fencing_after(world, 380, list(world.nodes))):
+    with answered(world, "may_be_fenced", _fencing_after(world, 380, list(world.nodes))):
         yield
 
 
 @change(Sort.HIDDEN, "fencing")
 def recovered_guests_boot_slowly(world, guest):
-    with _answer(world, "boot_seconds", lambda seconds, other, process: seconds + 620 * process.recovered):
+    with answered(world, "boot_seconds", lambda seconds, other, process: seconds + 620 * process.recovered):
         yield

@@ -5,6 +5,7 @@ from random import Random
 
 from tests.proof.generated.histories.changes import CHANGES, Sort
 from tests.proof.generated.histories.sites import PROMISED, SITES
+from tests.proof.generated.histories.slowdowns import SLOWDOWNS
 
 _STEPS = {
     "begin": 40,
@@ -23,6 +24,8 @@ _STEPS = {
 }
 """The methods of ``Owner`` with their weights. Those that cost a whole new acceptance are rare."""
 _DAYS = {1: 3, 7: 4, 20: 4, 45: 2, 85: 0.5, 200: 0.5}
+_SLOWED = 0.2
+"""The part of the histories that begin with an update which slows something. That costs two renewals."""
 
 
 @dataclass(frozen=True)
@@ -61,7 +64,13 @@ def draw_history(seed: int) -> History:
             steps.append(f"days {chance.choices(list(_DAYS), list(_DAYS.values()))[0]}")
         else:
             steps.append(step)
-    return History(site, tuple(steps))
+    return History(site, (*_slow_update(seed), *steps))
+
+
+def _slow_update(seed: int) -> list[str]:
+    """It has its own lots, so that a seed's other steps don't depend on it."""
+    chance = Random(f"slow update {seed}")
+    return [f"slow_update {chance.choice(list(SLOWDOWNS))}"] if chance.random() < _SLOWED else []
 
 
 def _possible(site: str, in_force: list[str]) -> list[str]:

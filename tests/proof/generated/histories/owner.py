@@ -23,7 +23,7 @@ from tests.oracle.signed_record import Reality, Record, TypedRun
 from tests.oracle.truth import US, Spell, Truth
 from tests.proof.generated.administrator import DIRTY, LIMIT
 from tests.proof.generated.first_nights import signed, tells_of_lost_service
-from tests.proof.generated.histories import changes
+from tests.proof.generated.histories import changes, slowdowns
 from tests.proof.generated.histories.changes import CHANGES, UPDATES, Sort
 from tests.proof.generated.histories.sites import WITHOUT_HA
 from tests.proof.generated.histories.trials import try_failures
@@ -50,6 +50,7 @@ def test_power_loss_of_one_node(victim, residents, clean_reboot, run, objectives
     """Our guests return after their node was down."""
     run.claim(downtime(residents), at_most=objectives.rto)
 '''
+_WORSE = 9
 _FAILED = (1, 6)
 _NOT_HEALED = 4
 """The exit codes of a run that was rejected or refused."""
@@ -71,6 +72,7 @@ class Owner:
     is_thorough: bool = False
     """Whether an audit also tries the job, and an --accept that wasn't advised. That triples its cost."""
     _follows_a_job: bool = False
+    _has_had_a_defect: bool = False
 
     def play(self, steps: Sequence[str], *, always_thorough: bool = False) -> None:
         """Play the steps, repair the site, and complete its acceptance. Raises Broken with all that went wrong."""
@@ -94,6 +96,7 @@ class Owner:
         sort = CHANGES[name].sort
         self.site.call(changes.begin, name, guest)
         self.in_force.append(name)
+        self._has_had_a_defect |= bool(self._defects)
         if sort is Sort.HIDDEN:
             self.exempt.add(name)
         before = self.record
@@ -123,6 +126,21 @@ class Owner:
         self.run("update", SITE, "--wait", "10 s", "--", *INSTALL)
         self.audit()
         self._release()
+
+    def slow_update(self, name: str) -> None:
+        """The job names what an update has slowed, stays unstable, and turns green by itself after the correction."""
+        slowdown = slowdowns.SLOWDOWNS[name]
+        self.site.call(slowdowns.begin, name)
+        for has_run in (True, False):
+            latest = self.site.latest
+            ended = self.type_run(*JOB, "--pveha-fail-on=regression")
+            said = " ".join(ended.output.split()).partition("Worse than before: ")[2]
+            is_named = said.startswith(f"{slowdown.figure} (") and f"Changed since then: {slowdown.package}:" in said
+            if (ended.returncode, is_named, self.site.latest != latest) != (_WORSE, True, has_run):
+                self._note([Violation("false-pass", f"The {name} is slower, and the job says: {said[:200]}")])
+        self.site.call(slowdowns.end)
+        self.run(*JOB, "--pveha-fail-on=regression")
+        self.audit()
 
     def job(self) -> None:
         self._test(*JOB[2:])
@@ -290,6 +308,8 @@ class Owner:
         reality = Reality(self.inventory, Truth(self.site.truth), now, trials, self.runs, bool(self.causes))
         self.record = record = self._write_record()
         self._note(signed_record.check(record, reality))
+        if record.worse and not self._has_had_a_defect:
+            self._note([Violation("false-alarm", f"Nothing is slower, and the record calls {record.worse} worse.")])
         if stays_complete and was_complete and not record.is_complete:
             self._note([Violation("false-alarm", f"Nothing that matters has changed, and {record.lacking} reopened.")])
         self._note(signed_record.check_due(record, self.type("due", SITE).returncode))
