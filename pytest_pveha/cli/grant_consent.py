@@ -8,20 +8,21 @@ from pytest_pveha.base.whole_files import encoding_of, rewrite
 from pytest_pveha.cli.output import say
 from pytest_pveha.cli.questions import ask, confirm
 from pytest_pveha.inventory import load
+from pytest_pveha.inventory.one_off import copy_of
 from pytest_pveha.inventory.responsibility import Consent
 from pytest_pveha.run.planning.consent_block import approved
 
-_CONSENT_KEY = re.compile(r"""\ufeff?["']?consent["']?[ \t]*:""")
 _QUOTED_OR_COMMENT = re.compile(r""""(?:\\.|[^"\\])*"|(?<!\w)'(?:''|[^'])*'|(?<!\S)(?P<comment>#.*)""")
 _END_OF_DOCUMENT = re.compile(r"\.\.\.(\s|$)")
 
 
-def offer(inventory: Path, block: str) -> bool:
-    """Ask who grants the consent in the YAML ``block``, and write it into the inventory. Return whether we did."""
+def offer(inventory: Path, block: str, production_of_copy: str = "") -> bool:
+    """Ask who grants the consent in the YAML ``block``, and ``write`` it. Return whether we did."""
     model = load(inventory).model
     cluster = model.cluster.name
+    question = _question_about_copy(inventory) if production_of_copy else _question(inventory, model.consent)
     try:
-        if not confirm(_question(inventory, model.consent)):
+        if not confirm(question):
             return False
         approver = _required("Who allows these tests")
         ticket = _required("The change ticket")
@@ -32,8 +33,15 @@ def offer(inventory: Path, block: str) -> bool:
     if typed != cluster:
         say(f"The cluster's name is {cluster}, so nothing was written. You can still paste the block.")
         return False
-    write(inventory, approved(block, approver, ticket))
+    written = write(inventory, approved(block, approver, ticket), production_of_copy)
+    say(f"written: {written}")
     return True
+
+
+def _question_about_copy(inventory: Path) -> str:
+    copy = copy_of(inventory)
+    where = f"a new copy, which replaces {copy}" if copy.exists() else f"a copy, {copy}"
+    return f"{inventory} keeps its standing consent. Write this one into {where}?"
 
 
 def _question(inventory: Path, present: Consent | None) -> str:
@@ -55,23 +63,32 @@ def _required(question: str) -> str:
     return answer
 
 
-def write(inventory: Path, block: str) -> None:
-    """Put the block in place of the inventory's consent. All other lines, the encoding and the line ends stay."""
+def write(inventory: Path, block: str, production_of_copy: str = "") -> Path:
+    """Put the block in place of the inventory's consent, and return the file. Other lines and the encoding stay.
+
+    With ``production_of_copy``, the inventory stays as it is, and a copy gets the block and that ``production``.
+    """
+    target = copy_of(inventory) if production_of_copy else inventory
     try:
         before = inventory.read_bytes()
         encoding = encoding_of(before)
-        after = _with_block(before.decode(encoding), block).encode(encoding)
-        load(inventory, after)
-        rewrite(inventory, after, private=True)
+        text = _with_block(before.decode(encoding), "consent", block)
+        if production_of_copy:
+            line = f"production: {production_of_copy}  # delete this copy of the inventory after its run"
+            text = _with_block(text, "production", line)
+        after = text.encode(encoding)
+        load(target, after)
+        rewrite(target, after, private=True)
     except (InventoryError, OSError, UnicodeError) as error:
-        raise UsageError(f"{inventory} is unchanged, so paste the block yourself. Writing it failed: {error}") from None
+        raise UsageError(f"{target} is unchanged, so paste the block yourself. Writing it failed: {error}") from None
+    return target
 
 
-def _with_block(text: str, block: str) -> str:
-    """Return the inventory's text with ``block`` as its consent. Comments, line ends and a byte order mark stay."""
+def _with_block(text: str, key: str, block: str) -> str:
+    """Return the inventory's text with ``block`` for that key. Comments, line ends and a byte order mark stay."""
     line_end = "\r\n" if "\r\n" in text else "\n"
     lines = re.findall(r"[^\n]*\n", text if text.endswith("\n") else text + line_end)
-    first, end = _lines_of_consent(lines)
+    first, end = _lines_of(key, lines)
     old = [line.removeprefix("\ufeff").rstrip() for line in lines[first:end]]
     new = [line + line_end for line in _with_comments(block.splitlines(), old)]
     if first == 0 and text.startswith("\ufeff"):
@@ -109,12 +126,12 @@ def _split_comment(line: str) -> tuple[str, str]:
     return line, ""
 
 
-def _lines_of_consent(lines: list[str]) -> tuple[int, int]:
-    """Return the slice bounds of the present consent; without one, an empty slice at the end of the document."""
+def _lines_of(key: str, lines: list[str]) -> tuple[int, int]:
+    """Return the slice bounds of that key's block; without one, an empty slice at the end of the document."""
     for first, line in enumerate(lines):
         if _END_OF_DOCUMENT.match(line):
             return first, first
-        if _CONSENT_KEY.match(line):
+        if re.match(rf"""\ufeff?["']?{key}["']?[ \t]*:""", line):
             return first, _end_of_block(lines, first)
     return len(lines), len(lines)
 

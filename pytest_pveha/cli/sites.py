@@ -8,6 +8,7 @@ from pathlib import Path
 from pytest_pveha.base.errors import InventoryError, UsageError
 from pytest_pveha.cli.output import complain
 lazy from pytest_pveha.inventory import InventoryFile, load
+lazy from pytest_pveha.inventory.one_off import copy_of
 
 UNUSABLE = 4
 """The exit code if an inventory can't be read."""
@@ -65,5 +66,6 @@ def _files(paths: Sequence[Path]) -> list[Path]:
         inside = sorted(file for file in path.iterdir() if file.suffix in _ENDINGS) if path.is_dir() else [path]
         if not inside:
             raise UsageError(f"{path}: this folder has no inventory (*.yml, *.yaml)")
-        files |= {file.resolve(): file for file in inside}
+        copies = set(map(copy_of, inside))  # the copy for a single crash is no further site
+        files |= {file.resolve(): file for file in inside if file not in copies}
     return list(files.values())

@@ -17,6 +17,7 @@ from pytest_pveha.acceptance.overview import list_open_run
 from pytest_pveha.base.errors import PvehaError, printable
 from pytest_pveha.faults import update_command
 from pytest_pveha.hooks.progress import Progress
+from pytest_pveha.inventory.one_off import original_of
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.judge.updated_versions import NODES_LEFT
 from pytest_pveha.logbook.journal import of_kind, read
@@ -95,8 +96,8 @@ def outlook(
 
 def _standing(progress: Progress, run: Run, record: ComingRecord | None) -> Standing:
     """Return how far the acceptance has come. The owner's answer is that of the record that follows, if one does."""
-    if record is None:
-        return standing_after_run(run.folder, run.declared)._replace(answer=None)
+    if record is None:  # advice for the inventory of a single crash would lead to further crashes
+        return standing_after_run(run.folder, original_of(run.declared))._replace(answer=None)
     with progress.busy("reading the cluster for the acceptance record"):
         return standing_after_run(run.folder, record.inventory, record.present, record.signing_key)
 
@@ -212,7 +213,7 @@ def _how_to_sign(run: Run, arguments: Sequence[str]) -> NextStep:
     def short(path: Path) -> str:
         return shell_word(path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path)
 
-    words = ["pveha acceptance", short(run.declared.path)]
+    words = ["pveha acceptance", short(original_of(run.declared).path)]
     reports = run.folder.parents[1]
     if reports != Path("reports").absolute():
         words += ["--reports", short(reports)]

@@ -132,9 +132,12 @@ def production_refusal(site: InventoryFile) -> str | None:
     if consent is None or not exceeds(site.production, consent.production):
         return None
     limit = consent.production
+    remedy = f"have `production: {site.production}` granted"
+    if consent.is_standing:
+        remedy = "get a consent for this one run from `pveha plan --consent`, with the same options"
     return (
         f"{site.path}: consent.production: allows {limit}, and this run asks for {site.production} "
-        f"({MODES[site.production]}); use --pveha-production {limit}, or have `production: {site.production}` granted"
+        f"({MODES[site.production]}); use --pveha-production {limit}, or {remedy}"
     )
 
 

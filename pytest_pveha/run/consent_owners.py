@@ -125,7 +125,9 @@ def consent_guests(
     entries = single_guests(consent)
     proposed = _proposed_owners(consent, notes, runs)
     under_consent = [run for run in runs if run.ended >= consent.not_before]
-    if runs and (recorded := runs[-1].owners(consent)) is not None:
+    # the last run may have had a consent of its own, as a single crash has
+    recordings = (run.owners(consent) for run in reversed(under_consent or runs[-1:]))
+    if (recorded := next((owners for owners in recordings if owners is not None), None)) is not None:
         # an entry that neither the last run nor a proposal had was written for today's guest
         owners = {entry: recorded.get(entry) or proposed.get(entry, []) for entry in entries}
         unseen = [entry for entry in entries if entry in recorded]

@@ -168,9 +168,8 @@ def _offer(options: argparse.Namespace, handover: Handover) -> bool:
     say()
     for warning in filter(None, (handover.short_window, handover.kernel_change)):
         say(f"warning: {warning}")
-    if not offer(options.inventory, handover.block):
+    if not offer(options.inventory, handover.block, handover.production_of_copy):
         return False
-    say(f"written: {options.inventory}")
     say(f"next:    {handover.next_step}")
     return True
 

@@ -45,6 +45,8 @@ class Handover:
     """The lines of the plan, which end with the consent."""
     repairs: Sequence[str] = ()
     """The lines of the list of repairs, which comes before the questions."""
+    production_of_copy: str = ""
+    """If the consent goes into a copy of the inventory: how that treats production."""
 
     def dumps(self) -> str:
         return json.dumps(asdict(self))

@@ -3,6 +3,7 @@
 import os
 import shlex
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
@@ -10,6 +11,7 @@ import pytest
 
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.consent import window_refusal
+from pytest_pveha.inventory.one_off import copy_of, with_own_approval
 from pytest_pveha.logbook.evidence.approved import SUFFIX
 from pytest_pveha.run.approval import needed
 from pytest_pveha.run.folder import reports
@@ -38,6 +40,17 @@ class NextSteps:
         self._inventory = inventory
         self._purpose = purpose
         self._only_due = only_due
+        self._is_copy = False
+
+    def with_copy(self) -> NextSteps:
+        """Return the steps that follow once the inventory's copy has the proposed consent."""
+        model = self._inventory.model
+        if model.consent is not None:
+            model = model.model_copy(update={"consent": with_own_approval(model.consent)})
+        copy = replace(self._inventory, path=copy_of(self._inventory.path), model=model)
+        steps = NextSteps(self._config, copy, self._purpose, only_due=self._only_due)
+        steps._is_copy = True
+        return steps
 
     def after_proposal(self, *, standing: bool, hindered: bool) -> str:
         """Say what to do with the consent that the plan proposes.
@@ -51,9 +64,20 @@ class NextSteps:
         sentences = ["Have this consent approved.", f"{put}, and fill in granted_by and ticket."]
         if present is not None and present.is_standing and not standing:
             sentences.append("Put the standing consent back afterwards.")
+        return " ".join([*sentences, self._once_it_is_written(hindered=hindered)])
+
+    def after_proposal_for_copy(self, *, hindered: bool) -> str:
+        """Say what to do with the consent for a single crash, beside a standing one."""
+        copy = self.with_copy()
+        return (
+            f"Have this consent approved. Your job needs {self._file} as it is, so copy that to {copy._file}. There, "
+            f"set `production: {self._inventory.production}`, replace the consent by this one, and fill in granted_by "
+            f"and ticket. {copy._once_it_is_written(hindered=hindered)}"
+        )
+
+    def _once_it_is_written(self, *, hindered: bool) -> str:
         first = self._before_the_run(unsigned=needed(self._inventory), hindered=hindered)
-        sentences.append(first or f"Then run: {self._run_command(has_new_consent=True)}")
-        return " ".join(sentences)
+        return first or f"Then run: {self._run_command(has_new_consent=True)}"
 
     def after_limited_proposal(self) -> str:
         """Say what to do if the present consent protects guests that the proposed one would not.
@@ -161,6 +185,8 @@ class NextSteps:
         # if ``pveha`` has started pytest, this variable has the command that the user typed
         if typed := os.environ.get(TYPED):
             words = shlex.split(typed)
+            if self._is_copy:
+                words[2] = self._file
             consent_chooses_preset = has_new_consent or acceptance.has_consent(self._inventory)
             is_acceptance = words[3:] == ["--preset", ACCEPTANCE] and consent_chooses_preset and not self._only_due
             # a bare pytest can't start with both pytest-ansible and testinfra, and ``pveha run`` leaves the latter out
@@ -174,6 +200,8 @@ class NextSteps:
             for before, word in zip(["", *given], given, strict=False)
             if before not in _WITH_VALUES and not word.startswith(_PLAN_OPTIONS)
         ]
+        if self._is_copy:  # the last one counts
+            kept.append(f"--inventory={self._file}")
         return self._for_the_rest(["pytest", *kept], "--pveha-if-due")
 
     def _for_the_rest(self, words: Sequence[str], if_due: str) -> str:

@@ -15,6 +15,7 @@ from pytest_pveha.base.errors import PvehaError, SiteError
 from pytest_pveha.base.whole_files import rewrite
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.consent import price_refusal, purpose_refusal
+from pytest_pveha.inventory.one_off import needs_copy
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.results.report.plan import PlanPage
 from pytest_pveha.results.report.repairs import repair_lines
@@ -97,6 +98,8 @@ class Preview:
         self._tests = tests
         self._planner = Planner(config, inventory)
         self._proposes_consent = bool(config.getoption("--pveha-plan-consent")) and any_destructive(tests)
+        self._is_for_copy = needs_copy(self._inventory) and not self._config.getoption("--pveha-plan-standing")
+        """Whether a new consent would be for this one crash, and leave the standing one alone."""
         self._standing_window = self._read_standing_window()
         self._findings = self._survey()
         self._running = running_tests(tests, self._findings.decisions)
@@ -205,12 +208,12 @@ class Preview:
     def _read_standing_window(self) -> Window | None:
         """Return the window of the standing consent that is asked for; by default that of the present consent.
 
-        An update doesn't inherit the window of tests, nor the other way round.
+        An update doesn't inherit the window of tests, nor the other way round. Nor does a single crash.
         """
         text = self._config.getoption("--pveha-plan-standing")
         if not text:
             consent = self._inventory.model.consent
-            if consent is None or not consent.is_standing:
+            if consent is None or not consent.is_standing or self._is_for_copy:
                 return None
             if consent.purpose == UPDATE_AND_ACCEPTANCE:
                 return consent.window
@@ -311,6 +314,7 @@ class Preview:
             longest_step=expected.longest_step(self._tests),
             hands_over=findings.hands_over,
             standing=self._standing_window,
+            is_for_copy=self._is_for_copy,
             later_faults=self._asked.staging.later_faults,
             backups=findings.backups,
             own_tests={acceptance.own_name(test) for test in acceptance.with_own_faults(self._tests)},
@@ -342,6 +346,8 @@ class Preview:
             return None
         needs_approval = needed(self._inventory)
         change = self._findings.kernel_change
+        if self._is_for_copy:
+            steps = steps.with_copy()
         return Handover(
             block="\n".join(as_yaml(self._proposal)),
             next_step=steps.after_grant(unsigned=needs_approval, hindered=hindered, is_new=True),
@@ -350,6 +356,7 @@ class Preview:
             offers=offers,
             kernel_change=change and f"{change.why} {change.remedy}",
             next_step_by_hand=by_hand,
+            production_of_copy=self._inventory.production if self._is_for_copy else "",
         )
 
     def _useful_offers(self, gaps: Sequence[Gap]) -> list[Offer]:
@@ -452,6 +459,8 @@ class Preview:
         if self._proposes_consent:
             if self._plan_understates_proposal():
                 return steps.after_limited_proposal()
+            if self._is_for_copy:
+                return steps.after_proposal_for_copy(hindered=hindered)
             if self._advises_proposal(consent_check):
                 return steps.after_proposal(standing=self._standing_window is not None, hindered=hindered)
         unsigned = bool(consent_check.approval_problem)

@@ -14,6 +14,7 @@ from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.faults.safety.objections.backups import NO_ROOM_FOR_A_COPY
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.one_off import with_own_approval
 from pytest_pveha.inventory.responsibility import FAULT_KINDS, Consent
 from pytest_pveha.inventory.selected_guests import selected
 from pytest_pveha.inventory.values import is_selector
@@ -55,6 +56,8 @@ class ConsentRequest:
     """Whether a run may have to make another node CRM master, so that one that suits gets a role."""
     standing: Window | None = None
     """The recurring window, if the consent is also for the runs of the coming year."""
+    is_for_copy: bool = False
+    """Whether it goes into a copy of the inventory, beside a standing consent."""
     own_tests: Collection[str] = ()
     """The names of the site's own tests that add a fault."""
     later_faults: Collection[str] = ()
@@ -129,11 +132,12 @@ def proposed_consent(
     names = _unique_names(inventory, scene) if request.standing else {}
     stops = _stops(inventory, plan, request, names)
     bystanders = _bystanders(inventory, plan, scene, hit, request)
-    begin, end = _window(inventory, request.seconds, request.now)
+    begin, end = _window(None if request.is_for_copy else model.consent, request.seconds, request.now)
     for backup in request.backups:  # the run waits for each that begins in its window
         if begin <= request.now + timedelta(seconds=backup.begins_in) < end:
             end += STEP * ceil(timedelta(seconds=backup.lasts) / STEP)
     nights, end = _nights(inventory, request, begin) or (None, end)
+    present = inventory.written.consent
     for_updates = _faults_kept_for_updates(inventory, request)
     return ProposedConsent(
         cluster=plan.cluster,
@@ -156,7 +160,7 @@ def proposed_consent(
         bystanders=bystanders and tuple(sorted(names.get(sid, sid) for sid in bystanders)),
         stay_down=_stay_down(inventory, scene, names),
         after_first_loss=_after_first_loss(inventory, request),
-        present=inventory.written.consent,
+        present=with_own_approval(present) if present and request.is_for_copy else present,
         is_for_standby=model.standby is not None,
         new_stops=tuple(sorted(_lacking_stops(model.consent, _evacuations(plan)) - inventory.must_keep_running)),
         is_for_nights=nights is not None,
@@ -393,12 +397,11 @@ def _nights(inventory: InventoryFile, request: ConsentRequest, begin: datetime) 
     return None if end is None else (nights, end)
 
 
-def _window(inventory: InventoryFile, seconds: float, now: datetime) -> tuple[datetime, datetime]:
+def _window(given: Consent | None, seconds: float, now: datetime) -> tuple[datetime, datetime]:
     """Return the consent's begin and end. A window that is still to come is kept, and extended if it is too short.
 
     Any other is replaced by one that begins now, and suffices for a run that starts by the next full hour.
     """
-    given = inventory.model.consent
     needed = STEP * ceil(timedelta(seconds=longest(seconds) + WINDOW_END) / STEP)
     if given is not None and now < given.not_before:
         return given.not_before, max(given.not_after, given.not_before + needed)

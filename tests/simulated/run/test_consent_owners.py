@@ -112,6 +112,13 @@ def test_an_entry_that_was_added_after_the_last_run_is_for_todays_guest():
     assert site.strangers(begin, Seen(run, recorded={})) == []
 
 
+def test_a_run_with_a_consent_of_its_own_changes_no_owner():
+    site = Reused()
+    begin = site.now - 3 * HOUR
+    by_the_job = Seen(site.now - 2 * HOUR, recorded={"vm:111": [TESTBOX]}, guest=PAYROLL)
+    assert site.strangers(begin, by_the_job, Seen(site.now - HOUR, guest=PAYROLL)) == ["payroll"]
+
+
 def test_a_new_consent_is_for_the_guest_that_had_the_number_when_it_began():
     site = Reused()
     run = Seen(site.now - 2 * HOUR)

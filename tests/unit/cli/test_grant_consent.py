@@ -1,12 +1,14 @@
 """A consent gets into the inventory only with the cluster's name, and changes nothing else in the file."""
 
 import io
+from dataclasses import replace
 
 import pytest
 
 from pytest_pveha.base.errors import UsageError
 from pytest_pveha.cli import grant_consent
 from pytest_pveha.inventory import load, node_digest
+from pytest_pveha.inventory.one_off import needs_copy, original_of
 
 HEAD = """\
 # Jürgen's cluster
@@ -92,3 +94,33 @@ def test_an_answer_that_the_inventory_refuses_leaves_the_file_alone(answered, tm
     with pytest.raises(UsageError):
         answered((HEAD + TAIL).encode(), f"y\n{'A' * 5000}\nT-2\nprod\n")
     assert (tmp_path / "site.yml").read_text() == HEAD + TAIL
+
+
+STANDING = OLD.replace("2027-01-02", "2028-01-02") + (
+    '  window: {days: [fri], opens: "22:00", closes: "04:00", zone: UTC}\n  max_downtime: 10 min\n'
+)
+
+
+@pytest.mark.parametrize(
+    ("consent", "written", "typed", "is_for_a_copy"),
+    [
+        (STANDING, "spare", "once", True),
+        (STANDING, "all", None, True),
+        (STANDING + "  production: all\n", "all", "all", True),
+        (STANDING + "  production: all\n", "all", None, False),
+        (STANDING, "spare", None, False),
+        (OLD, "spare", "once", False),
+    ],
+)
+def test_a_crash_never_gets_into_the_consent_of_a_job(tmp_path, consent, written, typed, is_for_a_copy):
+    inventory = load(tmp_path / "site.yml", f"{HEAD}{consent}production: {written}\n{TAIL}".encode())
+    assert needs_copy(replace(inventory, chosen=typed)) == is_for_a_copy
+
+
+def test_the_copy_has_the_crash_in_both_places_and_leads_back_to_the_inventory(tmp_path):
+    inventory = tmp_path / "site.yml"
+    inventory.write_text(HEAD + STANDING + TAIL)
+    block = grant_consent.approved(f"{BLOCK}\n  production: all", "Bo", "T-2")
+    copy = load(grant_consent.write(inventory, block, "all"))
+    assert (copy.model.production, copy.model.consent.production, copy.model.consent.window) == ("all", "all", None)
+    assert (original_of(copy).path, inventory.read_text()) == (inventory, HEAD + STANDING + TAIL)

@@ -59,6 +59,14 @@ def test_an_obstacle_is_followed_by_the_command_for_the_same_plan(
     assert advice.after_proposal(standing=False, hindered=True).endswith(f"{AGAIN}pveha {command}")
 
 
+def test_a_single_crash_is_planned_and_signed_in_files_of_its_own(tmp_path: Path) -> None:
+    advice, _ = steps(tmp_path, pveha_production="once")
+    signing = "`pveha plan site.once.yml --production once --json once-plan.json`"
+    assert signing in advice.after_proposal_for_copy(hindered=False)
+    assert signing in advice.with_copy().after_grant(unsigned=True, hindered=False, is_new=True)
+    assert "plan site.yml" in advice.ask_for_consent()
+
+
 def test_obstacles_and_the_second_signature_come_before_the_window(tmp_path: Path) -> None:
     advice, consent = steps(tmp_path)
     now = consent.not_before - timedelta(days=2)
