@@ -4,6 +4,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from pytest_pveha.base.errors import Inconclusive, NothingToMeasure
+from pytest_pveha.judge.crashed_guests import were_seen_back
 from pytest_pveha.judge.measured import Comparison, Measured, compare
 from pytest_pveha.judge.measures.downtimes import judge_downtime
 from pytest_pveha.judge.outages import OUTAGE_MEASURES, only_its_process_returned
@@ -152,7 +153,8 @@ def _explain_measured(test: TestFacts, claim: ClaimLine, result: ClaimVerdict, m
     """
     details = _details(test, claim, measured)
     if result.verdict == "accepted":
-        if claim.measure in OUTAGE_MEASURES and only_its_process_returned(test, claim.subject):
+        saw_only_its_process = claim.measure in OUTAGE_MEASURES and only_its_process_returned(test, claim.subject)
+        if saw_only_its_process and not were_seen_back(test, claim.subject):
             return replace(result, findings=(BOOT_UNSEEN(claim.subject),))
         statement = f"{_title(claim)} is {result.as_claim().statement()}"
         return replace(result, statement=_with_details(statement, details))

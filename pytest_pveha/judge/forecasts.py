@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.base.errors import Inconclusive
-from pytest_pveha.judge.measures.durations import recovery
+from pytest_pveha.judge.measures.durations import response
 from pytest_pveha.judge.phases import first_start
 from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
 from pytest_pveha.judge.stored_tests import FaultForecast, ForecastResult, GuestForecast
@@ -167,7 +167,7 @@ class _Loss:
         if self._fault is not self._test.fault():  # recoveries are only measured from the main fault
             return None
         try:
-            recovered = recovery(self._test, sid)
+            recovered = response(self._test, sid)
         except Inconclusive:
             return None
         last_look = recovered.low if recovered.high is None else recovered.high

@@ -13,6 +13,7 @@ from itertools import chain, zip_longest
 
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import production, scene, standstills
+from pytest_pveha.judge.crashed_guests import until_services
 from pytest_pveha.judge.guest_networks import watched_networks
 from pytest_pveha.judge.intervals import Span, ValuePeriod, spells_of, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
@@ -65,13 +66,23 @@ def guest_outages(facts: RunFacts) -> list[Outage]:
     for name, test in broken_tests(facts).items():
         # without the run's own test guests
         for sid in scene.running(test).keys() - production.own(facts):
-            for within_test in _of_guest(test, sid):
+            for within_test in _with_services(test, sid, list(_of_guest(test, sid))):
                 outage = within_test
                 if test.moves:
                     outage = _until_it_responds(facts, test, sid, _with_its_boot(test, sid, outage))
                 rows.append((outage.began_by, sid, _row(facts, name, test, sid, outage)))
     rows.sort(key=lambda entry: entry[:2])  # by time and guest; the rows themselves can't be compared
     return _with_late_services(facts, rows) + _rows_of_heals(facts)
+
+
+def _with_services(test: TestFacts, sid: str, outages: Sequence[Downtime]) -> Iterator[Downtime]:
+    """Yield the outages. That of a crash lasts until the guest's services were back, if we saw that."""
+    for outage, spell in zip(outages, until_services(test, sid, [outage.spell for outage in outages]), strict=True):
+        if spell == outage.spell or spell.end[1] == NEVER or outage.high is None:
+            yield outage
+            continue
+        low = outage.low + spell.shortest - outage.spell.shortest
+        yield Downtime(spell, low, spell.longest, "port" if outage.observed == "process" else outage.observed)
 
 
 def _with_late_services(facts: RunFacts, outages: Sequence[tuple[int, str, Outage]]) -> list[Outage]:

@@ -352,6 +352,8 @@ def _add_intact(test: TestFacts, data: LineData, mono: int) -> None:
             test.commits.append(data)
         case kinds.BootLine():
             test.boots.append(data)
+        case kinds.CrashLine():
+            test.crashes.append(data)
         case kinds.OfferLine():
             test.offers.append(data)
         case kinds.NicLoad():

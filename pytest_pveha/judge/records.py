@@ -252,6 +252,7 @@ class TestFacts:
     """The guests' networks that a fault may have cut."""
     commits: list[kinds.CommitsLine] = field(default_factory=list)
     boots: list[kinds.BootLine] = field(default_factory=list)
+    crashes: list[kinds.CrashLine] = field(default_factory=list)
     offers: list[kinds.OfferLine] = field(default_factory=list)
     nic_loads: list[kinds.NicLoad] = field(default_factory=list)
     asks: dict[str, int] = field(default_factory=dict)

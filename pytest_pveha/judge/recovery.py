@@ -14,7 +14,7 @@ from pytest_pveha.judge.guest_dependencies import Needs, are_kept_apart
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED
 from pytest_pveha.judge.signed_time import GuestTimes, Recoveries, Terms, as_signed, seconds_of, shares_of_others
 from pytest_pveha.judge.stored_come_back import ComeBack, GuestComeBack, InTime, TimeTerm
-from pytest_pveha.logbook.kinds import GuestOutlook, RecoveryTimes, Timed
+from pytest_pveha.logbook.kinds import GuestOutlook, MeasuredCrash, RecoveryTimes, Timed
 from pytest_pveha.terms import ha_timers, words
 from pytest_pveha.terms.come_back import (
     MAY_MISS_RTO,
@@ -77,6 +77,11 @@ class GuestRecovery:
         return max(self.outlook.waits, as_its_copy + mount_wait(self.outlook.late_mounts))
 
     @property
+    def crash(self) -> MeasuredCrash | None:
+        """Its last real return after the loss of its node. ``latest`` is never shorter."""
+        return self.boot.crash if self.boot else None
+
+    @property
     def shortest_boot(self) -> float:
         return self.boot.low if self.boot else 0.0
 
@@ -137,6 +142,8 @@ class GuestRecovery:
             mount=mount,
             boot=self.boot.high if self.boot else 0.0,
             other_boots=self.stretch,
+            crash_boot=self.crash.boot if self.crash else 0.0,
+            crash=self.crash.seconds if self.crash else 0.0,
             resume=self.needs.resumes,
             needs=self.needs.guests,
             fails_back=bool(outlook.fails_back_to),

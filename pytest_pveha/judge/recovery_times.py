@@ -15,6 +15,7 @@ from pytest_pveha.judge.crash import CRASHED
 from pytest_pveha.judge.guest_outages import live_migrations, stays_of
 from pytest_pveha.judge.intervals import Span, ValuePeriod, spells_of, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
+from pytest_pveha.judge.measured_crashes import loss_of_a_node, measured_crashes
 from pytest_pveha.judge.outages import OBSERVES, asked_by, readdressed, timing_probes
 from pytest_pveha.judge.phases import first_start, reassigned
 from pytest_pveha.judge.records import RunFacts, TestFacts, strings
@@ -33,7 +34,7 @@ from pytest_pveha.terms.autostart import port_name
 from pytest_pveha.terms.boot_settings import BOOT_STORAGE, boot_storage, changed_settings
 from pytest_pveha.terms.crashed_disks import mount_wait, without_mounts
 from pytest_pveha.terms.expectations import BOOTED, COPY_BOOTS, COPY_RUNS, copy_state, system_state
-from pytest_pveha.terms.fault_kinds import Takes, fault_kind
+from pytest_pveha.terms.fault_kinds import fault_kind
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.ha_timers import QUICK_START
 from pytest_pveha.terms.tasks import STARTS
@@ -50,6 +51,9 @@ def measured(facts: RunFacts) -> RecoveryTimes:
     timings_by_role = _timings(facts, lambda test: _failovers(test, test_guests))
     failovers = {lost: _range_of(timings) for lost, timings in timings_by_role.items()}
     boots = _boot_times(facts)
+    for sid, crash in measured_crashes(facts, undamaged(facts)).items():
+        if (boot := boots.get(sid)) and not boot.missing:
+            boots[sid] = replace(boot, crash=replace(crash, boot=boot.high))
     for sid in test_guests:  # test guests are left out
         boots.pop(sid, None)
     return RecoveryTimes(failovers, boots, _rejoin_times(facts) or None)
@@ -218,7 +222,12 @@ def updated(old: RecoveryTimes, new: RecoveryTimes) -> RecoveryTimes:
     boots = dict(old.boots)
     for sid, boot in new.boots.items():
         earlier = old.boots.get(sid)
-        boots[sid] = boot if earlier is None else _with_copies(_newest_boot(earlier, boot), earlier, boot)
+        if earlier is None:
+            boots[sid] = boot
+            continue
+        earlier_crash = None if changed_settings(earlier.settings, boot.settings) else earlier.crash
+        merged = _with_copies(_newest_boot(earlier, boot), earlier, boot)
+        boots[sid] = replace(merged, crash=boot.crash or earlier_crash)
     newest_rejoins = {**(old.rejoins or {}), **(new.rejoins or {})}
     return RecoveryTimes({**old.failovers, **new.failovers}, boots, newest_rejoins or None)
 
@@ -277,6 +286,8 @@ def _newest_boot(old: Timed | None, new: Timed) -> Timed:
     if old.can_prove and new.by == Timed.LIVE_COPY:  # it shows less, and boots more slowly than the guest would
         return old
     is_restart = new.by == Timed.RESTART
+    if new.after_failover and old.can_prove and _has_only_shown_less(new):  # a crash then takes no proof away
+        return _showing(replace(new, high=max(new.high, old.high), afterwards=old.afterwards), old)
     if old.shows_system and not new.ended:  # the new boot wasn't timed to its end, so the old upper bound stays
         longer = replace(new, high=max(old.high, new.high), unfinished=old.unfinished or new.unfinished)
         is_first_response = is_restart and not (new.unfinished or new.services)
@@ -284,6 +295,13 @@ def _newest_boot(old: Timed | None, new: Timed) -> Timed:
     if is_restart and old.shows_services and _is_explained_by(new, old):
         return _showing(replace(new, high=max(new.high, old.services_within or old.high)), old)
     return new
+
+
+def _has_only_shown_less(boot: Timed) -> bool:
+    """Return whether a boot can't prove its guest, although we saw it lack nothing. A floating address may move."""
+    services = boot.services or Services()
+    may_lack_something = services.doubtful and not services.moved
+    return not (boot.can_prove or boot.missing or boot.unfinished or may_lack_something)
 
 
 def _is_explained_by(new: Timed, complete: Timed) -> bool:
@@ -411,10 +429,8 @@ def _failovers(test: TestFacts, test_guests: Collection[str]) -> Iterator[tuple[
 
     Only a test with one fault that cost one node yields anything.
     """
-    faults = [fault for fault in test.faults if not fault.trial]
-    if len(faults) != 1 or fault_kind(faults[0].proves).takes is not Takes.NODE:
-        return
-    effect = faults[0].bounds
+    fault = loss_of_a_node(test)
+    effect = fault.bounds if fault else None
     if effect is None:
         return
     lost_since, _ = effect
@@ -449,7 +465,9 @@ def _delay_after_crash(test: TestFacts, test_guests: Collection[str]) -> float:
 
 def _boots(test: TestFacts, guests: Mapping[str, GuestOutlook]) -> Iterator[tuple[str, Timed]]:
     """Yield the guest and its boot time for each cold start in the test, unless a fault may have hindered the boot."""
-    if not all(fault_kind(fault.proves).times_boots for fault in test.faults):
+    # a trial, such as the handover of the CRM master, is over before a guest's crash
+    faults = [fault for fault in test.faults if not (fault.trial and test.crashes)]
+    if not all(fault_kind(fault.proves).times_boots for fault in faults):
         return
     main_fault = test.fault()
     has_effect = main_fault is not None and main_fault.bounds is not None  # an evacuation has no fault

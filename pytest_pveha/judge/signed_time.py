@@ -25,6 +25,10 @@ class GuestTimes:
     mount: float = 0.0
     boot: float = 0.0
     other_boots: float = 0.0
+    crash_boot: float = 0.0
+    """Its boot after a real crash."""
+    crash: float = 0.0
+    """Its whole recovery from that crash."""
     resume: float = 0.0
     needs: Sequence[str] = ()
     """The guests after whose return it resumes."""
@@ -80,12 +84,15 @@ class Recoveries:
         """Return the guest's longest way, whenever its node returns. ``resumed`` is the one through its needs."""
         times = self._guests[sid]
         lock = TimeTerm(Term.LOCK.value, times.lock, guest=sid)
-        start = (
+        steps = (
             TimeTerm(Term.QUEUE.value, times.queue, guest=sid),
             TimeTerm(Term.MOUNT.value, times.mount, guest=sid),
             TimeTerm(Term.BOOT.value, times.boot, measured=True, guest=sid),
             TimeTerm(Term.OTHER_BOOTS.value, times.other_boots, guest=sid),
         )
+        slower_boot = times.crash_boot - times.boot - times.other_boots
+        slower_recovery = times.crash - seconds_of((times.failover, lock, *steps))
+        start = (*steps, TimeTerm(Term.CRASH.value, max(0.0, slower_boot, slower_recovery), measured=True, guest=sid))
         ways = [(times.failover, lock, *start), resumed]
         if times.fails_back:
             elsewhere = max((times.failover, *start), resumed, key=seconds_of)

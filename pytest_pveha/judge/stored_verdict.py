@@ -17,7 +17,7 @@ from pytest_pveha.logbook.kinds import ForecastGuest, GateCheck, NodeUpdate, Rec
 from pytest_pveha.terms.durations import elapsed
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.levels import OF_UPDATE
-from pytest_pveha.terms.move_harm import SERVICES_LOST, UNHEARD
+from pytest_pveha.terms.move_harm import LOST, UNHEARD
 from pytest_pveha.terms.updates import CLEAN, RESET, STEPS, UNKNOWN, WATCH
 from pytest_pveha.terms.verdicts import GATE, QUALIFIERS, UNCOUNTED, WORST_FIRST, exit_code
 
@@ -351,7 +351,7 @@ class Verdict(Shape):
         """A finding for each restart of this run after which its guest lacked a service."""
         lost = []
         for test in self.tests:
-            lost += [finding for finding in test.findings if finding.code == SERVICES_LOST.name]
+            lost += [finding for finding in test.findings if finding.code in LOST]
         return lost
 
     @property

@@ -14,7 +14,7 @@ from pytest_pveha.handles.guests.agent import NO_AGENT, AgentAway, AgentForbids,
 from pytest_pveha.handles.guests.guest_containers import container_names
 from pytest_pveha.handles.guests.guest_sockets import TCP, Listening, linux_sockets, windows_sockets
 from pytest_pveha.handles.guests.guest_units import State, Unit, systemd_units, windows_services
-from pytest_pveha.handles.network.offered_ports import Reached
+from pytest_pveha.handles.network.offered_ports import NOTICES_WITHIN, Reached
 from pytest_pveha.handles.network.used_servers import Cards
 from pytest_pveha.logbook.kinds import BootLine, Services
 from pytest_pveha.logbook.kinds.boots import DATA_OF
@@ -110,7 +110,7 @@ class BootWatch:
         self._failed_again: frozenset[str] = frozenset()
         """Its failed units that were idle before."""
         self._closed_at = 0
-        """When the last look began at which an expected port was closed (mono ns)."""
+        """The last moment at which an expected port surely was closed (mono ns)."""
         self._looked_at = 0
         self._next_look = self._clock.deadline(0)
         self._advanced_at = self._clock.now().mono
@@ -209,10 +209,10 @@ class BootWatch:
             self.answer = ask(BootWatch._ask, self)
         return self.answer
 
-    def record(self, guest: str, *, of_copy: bool, afterwards: bool = False) -> None:
+    def record(self, guest: str, *, of_copy: bool) -> None:
         """Write into the journal how far the boot has come, if we saw that."""
         if line := self.line(guest, of_copy=of_copy):
-            replace(line, afterwards=afterwards).write_to(self._observer.write)
+            line.write_to(self._observer.write)
 
     def line(self, guest: str, *, of_copy: bool) -> BootLine | None:
         """Return how far the boot has come; None if we didn't see that."""
@@ -322,7 +322,7 @@ class BootWatch:
         if not found.back - self._offer.units <= self._last.back:
             self._advanced_at = self._clock.now().mono
         if found.closed:
-            self._closed_at = self._looked_at
+            self._closed_at = self._looked_at - (round(NOTICES_WITHIN * SECOND) if self._awaited else 0)
         self._last = found
         self._is_compared = is_compared
 

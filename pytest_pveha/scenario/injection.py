@@ -136,6 +136,7 @@ class Injection:
         session: FaultSession,
         dead_men: DeadMen,
         guard: Guarding,
+        restarted: RestartedGuests,
         before_heal: Callable[[], None] = lambda: None,
         note_changes_by_others: Callable[[SiteSurvey], None] = lambda survey: None,
     ) -> None:
@@ -144,6 +145,7 @@ class Injection:
         self._session = session
         self._dead_men = dead_men
         self._guard = guard
+        self._restarted = restarted
         self._before_heal = before_heal
         self._note_changes_by_others = note_changes_by_others
         self._fault_count = 0
@@ -153,7 +155,6 @@ class Injection:
         """A node's name → its id in corosync, once we have read it."""
         self.victims: set[str] = set()
         """The targets that the test's faults were allowed to take down."""
-        self.restarted = RestartedGuests(observer)
         self.journals = Journals(observer)
         self.explained = Explained(observer)
         """The lines in the nodes' logs that the test's faults explain."""
@@ -220,7 +221,7 @@ class Injection:
         victims = pending.request.victims
         self._wait_for_earlier_recoveries(pending)
         if not pending.active_faults:
-            self.restarted.before(fault)
+            self._restarted.before(fault)
         self._watch.networks.watch(fault)
         bmc_logs = self._mark_bmc_logs(pending)
         self.journals.mark()
@@ -240,6 +241,7 @@ class Injection:
             if fault.family in CUTS and is_tried_first(fault.reach, ring, len(self._observer.site.nodes)):
                 latest_survey = self._make_trial_cut(pending)
             self._last_steps_before(pending, latest_survey)
+            self._restarted.begin_timing()
 
             with self._leaving_down(left_down(survey, pending.total_reach)), self._injected(pending):
                 # our test writes in the guests must be read often only while a watchdog may still reset the victim

@@ -46,6 +46,7 @@ from pytest_pveha.scenario.claims import Claims, with_downtime_of_vms
 from pytest_pveha.scenario.fence_paths import FencePaths
 from pytest_pveha.scenario.injection import FaultRequest, Guarding, Injection
 from pytest_pveha.scenario.objectives import Objective, Objectives
+from pytest_pveha.scenario.restarted_guests import RestartedGuests
 from pytest_pveha.scenario.site_ceph import need_data_without
 from pytest_pveha.scenario.unchanged_after_test import Baseline
 from pytest_pveha.scenario.wait_limits import TimeLimits
@@ -126,12 +127,14 @@ class Scenario:
         """The guest that failed expectations are about, inside of ``about``."""
         self._session = FaultSession(observer, register, dead_men)
         self._watch = Watch(observer, dead_men.run, before, objectives, addresses)
+        self._restarted = RestartedGuests(observer, objectives.rto)
         self._injection = Injection(
             observer,
             self._watch,
             self._session,
             dead_men,
             guard,
+            self._restarted,
             self._examine_moved_guests,
             self._note_changes_by_others,
         )
@@ -389,6 +392,7 @@ class Scenario:
         ``finish`` ends a fault that is still active, because pytest closes a fixture's ``with`` only after ``finish``.
         """
         request = FaultRequest(make, kind, victims, at_most, dies, grace, trial)
+        is_outermost = not self._session.active_faults
         with ExitStack() as active_fault:
             self._open_faults.callback(active_fault.close)
             active_fault.enter_context(self._injection.broken(request))
@@ -396,6 +400,8 @@ class Scenario:
                 self._observer.add_listener(self._without_ha.after_return)
             active_fault.enter_context(self._time_limits.broken(at_most))
             yield
+            if is_outermost:
+                self._restarted.await_services_during_fault(self._time_limits.give_up)
 
     # --- ask and claim -----------------------------------------------------------------------------------------------
 
@@ -498,6 +504,8 @@ class Scenario:
 
     def before_claims(self) -> None:
         """Bring the readings up to date, collect enough response times, and end the measuring period."""
+        if not self._session.active_faults:
+            self._restarted.await_services(self._time_limits.give_up)
         self._watch.read_after_waits()
         self._watch.collect_response_times(judged=True)
         self._has_claims = True
@@ -617,7 +625,7 @@ class Scenario:
                     self._observer.questions.clear()  # withdraws all requests to operators
                     self._register.closed()  # this test leaves nothing for `pveha heal`
                     self._run_audits()
-                    self._injection.restarted.compare()
+                    self._restarted.compare()
         finally:
             self._stop_watching()
 
@@ -649,6 +657,9 @@ class Scenario:
             if self._session.touched:
                 with suppress(EvidenceError):  # an unwritable journal ends the run anyway
                     self._watch.note_tasks(self._injection.victims)
-            self._watch.stop()
+            try:
+                self._restarted.stop()
+            finally:
+                self._watch.stop()
         self._injection.explained.stop()
         self._session.close()

@@ -24,6 +24,8 @@ class Term(StrEnum):
     BOOT = "boot"
     OTHER_BOOTS = "other boots"
     """What other guests' boots may add, beyond those among which it was timed."""
+    CRASH = "crash"
+    """What its return from a real crash has needed beyond these."""
     RESUME = "resume"
     """From the return of the guests that it needs until its own."""
     FAILBACK = "failback"
@@ -41,6 +43,8 @@ SHORTER: Final = {
     Term.BOOT: f"The boot of {{guest}} takes {{time}}. Shorten that boot, and measure it again. {_OR_LONGER_RTO}",
     Term.OTHER_BOOTS: "Other guests may slow the boot of {guest} by {time}. Move some of them off its node. "
     f"{_OR_LONGER_RTO}",
+    Term.CRASH: "After its real crash, {guest} needed {time} more than we can explain. Find the cause in that run's "
+    f"report, correct it, and cut its node's power again with `--production once`. {_OR_LONGER_RTO}",
     Term.RESUME: "Once the guests that it needs are back, {guest} takes {time} to resume. Make its service retry more "
     f"often, and back it up again. {_OR_LONGER_RTO}",
     Term.FAILBACK: "When {home} returns, HA stops {guest} again to take it there, which adds {time}. Switch that off "

@@ -1,8 +1,8 @@
-"""What a move can do to a guest. The run finds it, and the judge counts it."""
+"""What a move or a restart can do to a guest. The run finds it, and the judge counts it."""
 
 from typing import Final
 
-from pytest_pveha.terms.finding import define
+from pytest_pveha.terms.finding import Premise, define
 
 AUDIT: Final = "moves"
 """The audit that says whether the guests were harmed."""
@@ -29,13 +29,22 @@ SERVICES_LOST: Final = define(
     "Start what is missing now. Then make sure that it starts at boot, for example with `systemctl enable`",
     "warning",
 )
+LOST_BY_CRASH: Final = define(
+    "services-lost-by-crash",
+    "{subject} came back from its crash without {missing}",
+    "Start what is missing now, and read in the guest's journal why it didn't start. If it needs another guest, make "
+    "it retry",
+    disproves=Premise.NOTHING,
+)
+LOST: Final = (SERVICES_LOST.name, LOST_BY_CRASH.name)
+"""The codes which say that a guest lacked a service after we had stopped it."""
 UNHEARD: Final = define(
     "unheard-after-restart",
     "we restarted {subject}, and can't tell whether it has booted, because we heard no ARP packet from it",
     "Look at its console now. Before the next run, give it a probe under `guests`",
     "warning",
 )
-LEFT_DOWN: Final = (SERVICES_LOST.name, UNHEARD.name)
+LEFT_DOWN: Final = (*LOST, UNHEARD.name)
 """The codes which say that our restart may have left something down."""
 UNSEEN: Final = define(
     "moved-unseen",

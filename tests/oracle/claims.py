@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from math import inf
 
-from tests.oracle.figures import FAILS, ROUNDING, may_only_seem_down, watches_network
+from tests.oracle.figures import FAILS, ROUNDING, is_timed_to_its_services, may_only_seem_down, watches_network
 from tests.oracle.records import Command, Run
 from tests.oracle.truth import NANOSECONDS, Line, Spell, is_crash
 from tests.oracle.violation import Violation
@@ -112,6 +112,8 @@ class _Test:
     def _watched(self, guest: str) -> list[str]:
         if self.command.truth.of_guest(guest, "guest_address"):  # another machine may respond at its address
             return list(FAILS)
+        if is_timed_to_its_services(self._lines, guest):
+            return ["port"]
         kinds = {line["data"]["what"] for line in self._probes_of(guest)}
         if guest.startswith("ct:"):  # it has no agent; a command in it works as soon as it runs
             kinds = {"process" if kind == "agent" else kind for kind in kinds}

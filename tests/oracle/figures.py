@@ -1,6 +1,6 @@
 """Promise 3: the counts of crashes and moves are true, and each reported downtime lies within its bounds."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from datetime import datetime, timedelta
 from itertools import product
 from math import inf
@@ -161,8 +161,23 @@ def watches_network(line: Line, guest: str) -> bool:
     return guest in line["data"]["guests"] and bool(line["data"]["probe"])
 
 
+def is_timed_to_its_services(lines: Iterable[Line], guest: str) -> bool:
+    """Return whether these lines of the journal say that the guest may crash, and that the run knows its services."""
+    crashes = [line["data"] for line in lines if line["kind"] == "crash"]
+    return any(crash["guest"] == guest and crash["compared"] for crash in crashes)
+
+
+def _has_a_service_of_its_own_pace(command: Command, guest: str) -> bool:
+    """The record has only the end of a boot. A service with more than a port may begin later, or never."""
+    entries = command.inventory.get("simulator", {}).get("guests", ())
+    services = next((entry.get("services", ()) for entry in entries if entry["id"] == guest), ())
+    return any(service.keys() != {"port"} for service in services)
+
+
 def may_only_seem_down(command: Command, guest: str) -> bool:
     """Return whether a guest that the record calls responsive may have given late or wrong answers, or none to us."""
+    if _has_a_service_of_its_own_pace(command, guest) and is_timed_to_its_services(command.run.of("crash"), guest):
+        return True
     is_altered = any(guest in act["about"] for act in command.events("defect_acts"))
     ran_twice = any(map(runs_twice, command.truth.of_guest(guest, "guest_is")))  # the record has the better instance
     was_cut_off = command.events("controller_network") and command.run.probes_over_network(guest)

@@ -18,6 +18,8 @@ LISTENS: Final = 60.0
 """Seconds within which a guest that talks to anybody renews a neighbour's entry (arp(7), base_reachable_time)."""
 LONGEST: Final = 900.0
 """Seconds after which the program sends nothing more. It needs 66 s for each of at most four addresses."""
+NOTICES_WITHIN: Final = 16.0
+"""Seconds after which a report has a port that has opened. The program tries it every 7 s, and a packet may be lost."""
 _KEEPS_RESULT: Final = 3600.0
 _WATCHES_ALONE: Final = 60.0
 """Seconds after the last report for which the program goes on trying a restarted guest's ports."""

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.blind_spots import THROUGH_ITS_NODE
+from pytest_pveha.judge.crashed_guests import until_services
 from pytest_pveha.judge.guest_history import causes, failback_spans
 from pytest_pveha.judge.guest_networks import unwatched_networks, watched_networks
 from pytest_pveha.judge.intervals import Span, touches
@@ -26,7 +27,7 @@ from pytest_pveha.judge.outages import (
 )
 from pytest_pveha.judge.records import SECOND, TestFacts, known
 from pytest_pveha.judge.registry import Definition, HasSid, Measure
-from pytest_pveha.logbook.kinds import Samples
+from pytest_pveha.logbook.kinds import NEVER, Samples
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.tasks import ASK_TO_MOVE, ChangeKind
@@ -58,6 +59,8 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     Beside a ping, an agent adds only outages of five seconds or more. If HA's failback moves the guest home before the
     claim, only the longer of failover and failback counts. During an update every outage counts, because the whole
     update is people's work.
+
+    A production guest that has crashed is down until its services are back.
 
     If a fault may have cut the guest's networks, their probes count too. Without one for each, there is no upper bound.
 
@@ -162,6 +165,11 @@ def _sum_outages(test: TestFacts, subject: str, include: Callable[[Outage], bool
         final_gap = gap_before_claim(test, answers[-1], max_gap)
         if final_gap:
             why_unbounded = f"probe {probe} was not asked for the last {seconds_up(final_gap):.1f} s before the claim"
+        for since, (earliest, latest) in _waits_for_services(test, subject, counted):
+            probe_downtime += earliest - since
+            possibly_down.append((since, latest))
+            if latest == NEVER:
+                why_unbounded = "we didn't see all its services come back"
         certainly_down = max(certainly_down, probe_downtime)
         unobserved_spans = hidden(streaks, max_gap)
         possibly_down += _possibly_down(counted, unobserved_spans, period)
@@ -172,6 +180,16 @@ def _sum_outages(test: TestFacts, subject: str, include: Callable[[Outage], bool
     if not possibly_down:  # an outage shorter than the gap between two answers would not have been seen
         return Measured(0, 0, seconds_up(worst_gap), "s")
     return outage_between(certainly_down, covered_time(possibly_down))
+
+
+def _waits_for_services(test: TestFacts, sid: str, outages: Sequence[Outage]) -> list[tuple[int, Span]]:
+    """Return the last bad answer of each outage that the guest's services outlasted, and the bounds of their return."""
+    probed = [outage.period for outage in outages]
+    waits = []
+    for outage, extended in zip(probed, until_services(test, sid, probed), strict=True):
+        if extended != outage:
+            waits.append((outage.end[0], extended.end))
+    return waits
 
 
 def _counted_outages(

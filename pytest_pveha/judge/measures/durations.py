@@ -10,6 +10,7 @@ from typing import Any
 
 from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge.blind_spots import THROUGH_ITS_NODE
+from pytest_pveha.judge.crashed_guests import services_back
 from pytest_pveha.judge.measured import Measured, at_least, outage_between, seconds_up
 from pytest_pveha.judge.outages import (
     LASTING,
@@ -21,7 +22,7 @@ from pytest_pveha.judge.outages import (
 from pytest_pveha.judge.records import FaultRecord, TestFacts, known
 from pytest_pveha.judge.registry import Definition, HasSid, Measure
 from pytest_pveha.judge.tested_fault import begin_of, effect_of
-from pytest_pveha.logbook.kinds import SWITCHED_POWER, Samples
+from pytest_pveha.logbook.kinds import NEVER, SWITCHED_POWER, Samples
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import Placement, seen_name
 
@@ -36,6 +37,8 @@ class RecoveryBounds:
 
 def judge_recovery_time(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the seconds from the fault taking effect to the first lasting good answer of all timing probes.
+
+    A production guest that has crashed also needs the services that it had before.
 
     Raises:
         Inconclusive: the guest wasn't watched before the fault, no outage was seen, or a probe has a gap of two
@@ -84,11 +87,21 @@ def _earliest_effect(test: TestFacts, subject: str, fault: FaultRecord, effect_l
     disproves=Premise.NOTHING,
 )
 def recovery_time(guests: Iterable[HasSid]) -> Measure:
-    """From the fault taking effect to each guest's first lasting good answer, in seconds."""
+    """From the fault taking effect until each guest responds for good, after a crash with its services, in seconds."""
     return Measure(guests=tuple(guests))
 
 
 def recovery(test: TestFacts, subject: str) -> RecoveryBounds:
+    """Return the bounds of ``response``, or of the return of a crashed guest's services if that was later."""
+    responded = response(test, subject)
+    crashes = services_back(test, subject)
+    if not crashes or responded.high is None:
+        return responded
+    earliest, latest = crashes[0].bounds
+    return RecoveryBounds(max(responded.low, earliest), max(responded.high, latest) if latest < NEVER else None)
+
+
+def response(test: TestFacts, subject: str) -> RecoveryBounds:
     """Return the bounds of the moment at which the last of the guest's probes gave lasting good answers again.
 
     There is no upper bound if a probe never recovered. Raises Inconclusive if the probes can't time the recovery.

@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 from pytest_pveha.base.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import own_silences, scene
+from pytest_pveha.judge.crashed_guests import until_services
 from pytest_pveha.judge.guest_history import silences
 from pytest_pveha.judge.intervals import ValuePeriod, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
@@ -100,8 +101,9 @@ def _possible_outages(test: TestFacts, sid: str) -> Iterator[_PossibleOutage]:
     probes = timing_probes(test, sid)
     for probe, streaks in probes.items():
         outages = silences(test, probe)
-        for outage in outages:
-            yield _PossibleOutage(outage, history.surely_down(test, probe, outage))
+        for outage, extended in zip(outages, until_services(test, sid, outages), strict=True):
+            without_services = extended.shortest - outage.shortest
+            yield _PossibleOutage(extended, history.surely_down(test, probe, outage) + without_services)
         if is_secondary(test, probe, probes):
             continue
         seen_outages = [outage.possibly for outage in outages]

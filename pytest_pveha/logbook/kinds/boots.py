@@ -144,6 +144,8 @@ class BootLine(LineData):
     services: Omitted[Services | None] = None
     afterwards: Omitted[bool] = False
     """Whether ``at`` times no boot: we looked only at the end of a test, or saw nothing of a copy's system."""
+    after_crash: Omitted[bool] = False
+    """Whether it is the guest's first boot after a ``crash`` line."""
     closed_at: Omitted[int] = 0
     """When a port that the guest itself had offered before was last seen closed (mono ns); 0 if none was."""
     group: Omitted[GroupBoot | None] = None
@@ -159,6 +161,18 @@ class BootLine(LineData):
     def own_end(self) -> int:
         """When the boot would have ended if we hadn't held it back (mono ns)."""
         return self.at - self.held_back
+
+
+@model
+class CrashLine(LineData):
+    """A fault after ``since`` (mono ns) may crash this production guest."""
+
+    KIND = "crash"
+
+    guest: str = ""
+    since: int = 0
+    compared: bool = False
+    """Whether we know what it offers. It is then back only when a ``boot`` line shows that again."""
 
 
 @model
@@ -195,6 +209,21 @@ class SharedBoot(Shape):
     high: float = 0.0
     run: str = ""
     load: Omitted[BootLoad | None] = None
+
+
+@model
+class MeasuredCrash(Shape):
+    """A guest's real return after the loss of its node."""
+
+    seconds: float = 0.0
+    """The upper bound from that loss until its services were back."""
+    boot: float = 0.0
+    """The upper bound of its boot in that run. A later boot after a clean stop may be faster."""
+    at: str = ""
+    """When the node was lost, in UTC."""
+    run: str = ""
+    fault: str = ""
+    """How it was lost, such as ``power-cut``."""
 
 
 @model
@@ -240,6 +269,8 @@ class Timed(Shape):
     """That figure of its outlook when it was timed; 0 before version 0.8."""
     after_failover: Omitted[bool] = False
     """Whether it booted after the loss of its node, so that the other guests of that node were down too."""
+    crash: Omitted[MeasuredCrash | None] = None
+    """The slowest of the newest run that crashed the guest with this hardware. Other boots don't replace it."""
 
     @property
     def missing(self) -> list[str]:

@@ -8,8 +8,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from pytest_pveha.base.errors import Inconclusive
+from pytest_pveha.judge.crashed_guests import services_back
 from pytest_pveha.judge.deaths import death_of
-from pytest_pveha.judge.measures.durations import recovery
+from pytest_pveha.judge.measures.durations import response
+from pytest_pveha.judge.outages import OUTAGE_MEASURES
 from pytest_pveha.judge.phases import first_start, phases
 from pytest_pveha.judge.records import SECOND, RunFacts, TestFacts
 from pytest_pveha.judge.stored_tests import JudgedTest
@@ -125,11 +127,14 @@ def _measures(facts: RunFacts, tests: Sequence[JudgedTest]) -> Iterator[Sample]:
         for claim in judged.claims:
             if test is None or _PRACTICE in test.id or claim.low is None or claim.high is None:
                 continue
+            fault = f"{_kind(test)} of {_lost(test)}"
+            if claim.measure in OUTAGE_MEASURES and services_back(test, claim.subject):
+                fault += ", until its services"  # a time that ends with its probes' response is shorter
             yield Sample(
                 of=_MEASURED.get(claim.measure, claim.measure),
                 subject=claim.subject,
                 event=test.event or test.id,
-                fault=f"{_kind(test)} of {_lost(test)}",
+                fault=fault,
                 value=(claim.low + claim.high) / 2 if claim.value is None else claim.value,
                 low=claim.low,
                 high=claim.high,
@@ -168,13 +173,13 @@ def _phases(test: TestFacts, begin: int) -> Iterator[_Duration]:
 
 
 def _guest_starts(test: TestFacts, begin: int, victims: set[str]) -> Iterator[_Duration]:
-    """Yield how long each guest took from the start of its process on another node until it had recovered."""
+    """Yield how long each guest took from the start of its process on another node until it responded."""
     for sid in sorted(test.scene.guests):
         start = first_start(test, sid, begin, *victims)
         if start is None or start.low is None:
             continue
         try:
-            recovered = recovery(test, sid)
+            recovered = response(test, sid)
         except Inconclusive:
             continue
         if recovered.high is not None and recovered.high > start.high:

@@ -6,7 +6,7 @@ from typing import Any, Final, NamedTuple
 from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED, UNSEEN
 from pytest_pveha.judge.stored_come_back import InTime
-from pytest_pveha.logbook.kinds import RecoveryTimes, Services, Timed
+from pytest_pveha.logbook.kinds import MeasuredCrash, RecoveryTimes, Services, Timed
 from pytest_pveha.results.report import result_texts
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.terms import words
@@ -134,6 +134,8 @@ def _row(guest: GuestRecovery, result_word: str) -> ComeBackRow:
         return ComeBackRow(guest.sid, result, expected="stays down", nodes=nodes)
     times = span(guest.earliest, guest.latest)
     expected = times if guest.boot else f"{times}, plus its boot"
+    if guest.crash:
+        expected += f"\n{_measured(guest.crash)}"
     seen = "\n".join([*_shown(guest), *_boot(guest.boot), *_with_others(guest)])
     if guest.outlook.late_mounts:
         seen += f"\nAfter a crash, mounting its disks adds {length(mount_wait(guest.outlook.late_mounts))}."
@@ -144,6 +146,11 @@ def _row(guest: GuestRecovery, result_word: str) -> ComeBackRow:
             f"\nHA stops it again whenever {guest.outlook.fails_back_to} returns. Its time allows for a second boot."
         )
     return ComeBackRow(guest.sid, result, expected=expected, nodes=nodes, seen=seen)
+
+
+def _measured(crash: MeasuredCrash) -> str:
+    day, _, _ = crash.at.partition("T")
+    return f"After a real crash on {day}, it was back within {length(crash.seconds)} (run {crash.run})."
 
 
 def _reasons(guest: GuestRecovery) -> Iterator[str]:
@@ -294,7 +301,8 @@ def _missing(guest: GuestRecovery, boot: Timed) -> str:
     if units := boot.not_enabled or (boot.services.not_enabled if boot.services else ()):
         return f"It comes up without {listed(units)}, because nobody has enabled that."
     if boot.by == Timed.RESTART and boot.missing:
-        return f"It came back from our restart without {listed(boot.missing)}."
+        stop = "its crash" if boot.after_failover else "our restart"
+        return f"It came back from {stop} without {listed(boot.missing)}."
     missing = guest.lacked or boot.missing
     if boot.group and boot.group.unmet:
         return f"Its restored copy came up without {listed(missing)}, and asked for {listed(boot.group.unmet)} in vain."

@@ -23,7 +23,7 @@ from pytest_pveha.staging.moves.open_offers import keep_open, new_line, running_
 from pytest_pveha.terms.autostart import settings_among
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.lists import listed
-from pytest_pveha.terms.move_harm import SERVICES_LOST, UNHEARD
+from pytest_pveha.terms.move_harm import LOST_BY_CRASH, SERVICES_LOST, UNHEARD
 
 PATIENCE: Final = 600.0
 """Seconds from a restarted guest's first response for which we wait for its system and its ports."""
@@ -51,19 +51,25 @@ class Restarts:
     Args:
         afterwards: we first look at them long after their start, so we compare their services but time no boot.
         may_search: whether a consent covers trying all ports of a guest that runs none of our programs.
+        crashed: the guests that a test's fault has crashed. A lost service then fails that test.
     """
 
-    def __init__(self, observer: Observer, *, afterwards: bool = False, may_search: bool = True) -> None:
+    def __init__(
+        self, observer: Observer, *, afterwards: bool = False, may_search: bool = True, crashed: Collection[str] = ()
+    ) -> None:
         self._observer = observer
         self._clock = observer.site.clock
         self._afterwards = afterwards
         self._may_search = may_search
+        self._crashed = crashed
         self._read_ahead: dict[str, Offer] = {}
         self._searched_cards: dict[str, Cards] = {}
         """What the agent of a guest that runs none of our programs has reported before the search."""
         self._stopped: set[str] = set()
         """The guests that we stop, until they run again."""
         self._boots: dict[str, _Boot] = {}
+        self.concluded: set[str] = set()
+        """The guests whose boot we have followed to its end, or given up on."""
         self.last_advance = 0
         """When the latest service came back, of all the boots that are over (mono ns)."""
         self.unheard: list[str] = []
@@ -145,7 +151,7 @@ class Restarts:
         """Follow the rest of the guest's boot, if we have stopped it."""
         if sid in self._stopped:
             self._stopped.remove(sid)
-            self._follow(sid, node, PATIENCE)
+            self.follow(sid, node, PATIENCE)
 
     def follow_all(self) -> None:
         """Follow each guest that runs again and isn't compared yet, whoever has recorded its offer."""
@@ -153,9 +159,14 @@ class Restarts:
             with self._observer.tolerating(f"we can't compare the services of {sid} yet", SiteError):
                 if line.offered is not None and (running := running_again(self._observer, line)):
                     node, uptime = running
-                    self._follow(sid, node, max(PATIENCE - uptime, 2 * OVERDUE))
+                    self.follow(sid, node, max(PATIENCE - uptime, 2 * OVERDUE))
 
-    def _follow(self, sid: str, node: str, patience: float) -> None:
+    @property
+    def is_following(self) -> bool:
+        return bool(self._boots)
+
+    def follow(self, sid: str, node: str, patience: float) -> None:
+        """Follow the guest's boot for at most ``patience`` seconds, if its offer is open."""
         line = self._observer.open_offers.get(sid)
         if line is not None and line.offered is not None:
             steady = 0 if self._afterwards else STEADY  # by then, systemd has counted the restarts of a crash loop
@@ -238,11 +249,15 @@ class Restarts:
         watch = self._boots.pop(sid).watch
         watch.end()
         self.last_advance = max(self.last_advance, watch.at)
-        watch.record(sid, of_copy=False, afterwards=self._afterwards)
+        self.concluded.add(sid)
+        times_a_crash = sid in self._crashed and not self._afterwards
+        if line := watch.line(sid, of_copy=False):
+            replace(line, afterwards=self._afterwards, after_crash=times_a_crash).write_to(self._observer.write)
         if watch.services and watch.services.missing:
-            settle(self._observer, sid, SERVICES_LOST(sid, missing=watch.services.missing), watch.services)
+            lost = LOST_BY_CRASH if sid in self._crashed else SERVICES_LOST
+            settle(self._observer, sid, lost(sid, missing=watch.services.missing), watch.services)
         elif watch.is_unheard:
             self.unheard.append(sid)
             settle(self._observer, sid, UNHEARD(sid))
-        elif watch.answer.verdict != "cant_tell":
+        elif watch.answer.verdict != "cant_tell" and not times_a_crash:  # its way home may restart it again
             settle(self._observer, sid)

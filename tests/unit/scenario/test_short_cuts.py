@@ -35,7 +35,7 @@ def tried(
     session = fake(FaultSession, active_faults=active_faults, injected=nullcontext())
     dead_men = fake(DeadMen, tag="pveha-0a1b2c3d-partition-1-trial")
     nobody: Any = None
-    faults = Injection(observer, fake(Watch, ask_witnesses=None), session, dead_men, nobody)
+    faults = Injection(observer, fake(Watch, ask_witnesses=None), session, dead_men, nobody, nobody)
     faults._try_first(lambda tag: nobody, "partition-1-trial", unattended=False)
     return waited
 

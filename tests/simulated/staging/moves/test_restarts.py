@@ -13,6 +13,7 @@ from pytest_pveha.logbook.kinds import BootLine, Services
 from pytest_pveha.logbook.open_runs import lost_offers, open_offers
 from pytest_pveha.observe.offers import Offer
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
+from pytest_pveha.scenario.objectives import Objective
 from pytest_pveha.scenario.restarted_guests import RestartedGuests
 from pytest_pveha.sim.world import guest_programs, guest_services
 from pytest_pveha.sim.world.guest_services import serves_all
@@ -207,7 +208,7 @@ def test_a_vm_whose_service_isnt_enabled_migrates_live_although_it_may_restart()
 def test_no_fault_crashes_a_guest_whose_running_service_isnt_enabled() -> None:
     night = Night(guest(110, ha=True, services=BY_HAND), watched=[WatchedGuest("vm:110", "gold", None, (), agent=True)])
     with pytest.raises(PreflightRefused, match=r"systemctl enable worker\.service"):
-        RestartedGuests(night.observer).before(PowerCut(HOME))
+        RestartedGuests(night.observer, Objective("rto", {"gold": 300})).before(PowerCut(HOME))
 
 
 @pytest.mark.parametrize("ending", ["somebody starts it", "somebody accepts it"])
