@@ -76,6 +76,8 @@ class SimulatedService(Block):
     """What becomes of it at a boot."""
     needs: Annotated[tuple[Machine, ...], OneOrMore] | None = None
     """The guests, or IP addresses outside the cluster, without which it doesn't start. It asks for them in order."""
+    name_servers: tuple[GuestIdText, ...] | None = None
+    """It finds those by name, so one of these guests must first answer on port 53."""
     gives_up: bool = False
     """It asks only once. If a need isn't there, it stays down until the guest restarts."""
     retry: Seconds = 2.0

@@ -149,6 +149,8 @@ class GuestServiceSpec:
     held_by: str = ""
     """``docker`` or ``systemd``, which then listens on its port from the end of the boot."""
     random_port: bool = False
+    name_servers: tuple[str, ...] = ()
+    """The guests of which one must answer, before it can ask for its needs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -655,7 +657,8 @@ def _guests(guests: Sequence[Mapping[str, Any]]) -> tuple[GuestSpec, ...]:
 
 def _guest_service(service: Mapping[str, Any]) -> GuestServiceSpec:
     needs = service.get("needs", ())
-    return _build(GuestServiceSpec, {**service, "needs": (needs,) if isinstance(needs, str) else tuple(needs)})
+    needs = (needs,) if isinstance(needs, str) else tuple(needs)
+    return _build(GuestServiceSpec, _tuples(service, "name_servers") | {"needs": needs})
 
 
 def _tuples(data: Mapping[str, Any], *keys: str) -> dict[str, Any]:

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from math import inf
 
 from pytest_pveha.base.clock import SECOND
-from pytest_pveha.sim.world.guest_services import serves_all
+from pytest_pveha.sim.world.guest_services import serves_all, serves_tcp
 from pytest_pveha.sim.world.world import World
 from tests.support.lasting_site import in_fork, wait
 
@@ -23,13 +23,16 @@ class Loss:
     booted: dict[str, float]
     serves: dict[str, float]
     """Until its last service worked."""
+    responds: dict[str, float]
+    """Until its last service with a TCP port did."""
     fenced: float = inf
 
     def or_later(self, other: Loss) -> Loss:
         def later(own: dict[str, float], others: dict[str, float]) -> dict[str, float]:
             return {sid: max(seconds, others[sid]) for sid, seconds in own.items()}
 
-        return Loss(later(self.booted, other.booted), later(self.serves, other.serves), self.fenced)
+        booted = later(self.booted, other.booted)
+        return Loss(booted, later(self.serves, other.serves), later(self.responds, other.responds), self.fenced)
 
 
 def make_master(world: World, master: str) -> None:
@@ -47,7 +50,7 @@ def lose(world: World, node: str, up_after: float | None = None) -> Loss:
     """Cut the node's power, or reset it so that its system is up after so many seconds. Call it in a fork."""
     guests = [guest for guest in world.guests.values() if node in guest.processes]
     never = dict.fromkeys((guest.sid for guest in guests), inf)
-    loss = Loss(dict(never), dict(never))
+    loss = Loss(dict(never), dict(never), dict(never))
     began = world.timeline.now
 
     def note(kind: str, facts: dict) -> None:
@@ -66,9 +69,11 @@ def lose(world: World, node: str, up_after: float | None = None) -> Loss:
             break
         for guest in guests:
             if not world.guest_answering(guest.vmid):
-                loss.booted[guest.sid] = loss.serves[guest.sid] = inf
+                loss.booted[guest.sid] = loss.serves[guest.sid] = loss.responds[guest.sid] = inf
                 continue
             loss.booted[guest.sid] = min(second, loss.booted[guest.sid])
+            if serves_tcp(world, guest):
+                loss.responds[guest.sid] = min(second, loss.responds[guest.sid])
             if serves_all(world, guest):
                 loss.serves[guest.sid] = min(second, loss.serves[guest.sid])
     return loss

@@ -18,6 +18,7 @@ GATEWAY: Final = "10.97.255.254"
 _GUESTS_NETWORK: Final = "10.97."
 _CHATTER: Final = 60.0
 """Seconds between two requests for something that a guest doesn't need."""
+_DNS: Final = 53
 _REAL: Final = ""
 """Stands for the site's own networks among the names of nodes."""
 
@@ -49,29 +50,34 @@ class GuestNeeds:
         self._world.timeline.after(seconds, in_the_same_boot, f"{guest.sid} asks another machine")
 
     def _try(self, guest: Guest, starts: ServiceStarts, service: GuestServiceSpec) -> None:
-        if all(self._asks(guest, need) for need in service.needs):
+        if self._finds_names(guest, service) and all(self._asks(guest, need, self._works) for need in service.needs):
             starts.ready.add(service)
         elif service.gives_up:
             starts.given_up.add(service)
         else:
             self._later(service.retry, guest, starts, partial(self._try, guest, starts, service))
 
+    def _finds_names(self, guest: Guest, service: GuestServiceSpec) -> bool:
+        """A resolver asks its next server only if the one before doesn't answer (resolv.conf(5))."""
+        servers = service.name_servers
+        return not servers or any(self._asks(guest, server, self._resolves) for server in servers)
+
     def _chatter(self, guest: Guest, starts: ServiceStarts) -> None:
         for machine in guest.spec.also_asks:
-            self._asks(guest, machine)
+            self._asks(guest, machine, self._works)
         self._later(_CHATTER, guest, starts, partial(self._chatter, guest, starts))
 
-    def _asks(self, guest: Guest, need: str) -> bool:
+    def _asks(self, guest: Guest, need: str, serves: Callable[[Guest], bool]) -> bool:
         """Send one request to a guest or an outside address, and return whether it is served."""
         is_guest = need.startswith(("vm:", "ct:"))
         if neighbour := bridges.neighbour_of(self._world, guest):
             address = self._world.network.guest_address(int(need[3:])) if is_guest else need
-            return self._asks_through(neighbour, guest, address)
+            return self._asks_through(neighbour, guest, address, serves)
         if not is_guest:
             return not guest.content or _REAL in self._networks(guest)
-        return any(self._works(other) and self._reaches(guest, other) for other in self._playing(guest, need))
+        return any(serves(other) and self._reaches(guest, other) for other in self._playing(guest, need))
 
-    def _asks_through(self, neighbour: Neighbour, copy: Guest, address: str) -> bool:
+    def _asks_through(self, neighbour: Neighbour, copy: Guest, address: str, serves: Callable[[Guest], bool]) -> bool:
         """Note a copy's request as the program in its closed network does, and hand it to the connected copy."""
         world = self._world
         now = self._world.timeline.now
@@ -86,7 +92,7 @@ class GuestNeeds:
         for peer in world.guests.values():
             is_there = node.name in peer.processes and bridges.neighbour_of(world, peer) is bridge.neighbour
             if is_there and bridges.copy_address(world, peer) == address:
-                return self._works(peer)
+                return serves(peer)
         return False
 
     def _playing(self, guest: Guest, sid: str) -> list[Guest]:
@@ -97,6 +103,9 @@ class GuestNeeds:
 
     def _works(self, guest: Guest) -> bool:
         return guest.answering and guest_services.serves_all(self._world, guest)
+
+    def _resolves(self, guest: Guest) -> bool:
+        return guest.answering and any(socket.port == _DNS for socket in guest_services.sockets(self._world, guest))
 
     def _reaches(self, guest: Guest, other: Guest) -> bool:
         if guest.content:

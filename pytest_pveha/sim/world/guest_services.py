@@ -102,6 +102,13 @@ def serves_all(world: Core, guest: Guest) -> bool:
     return has_booted(world, guest) and all(_serves(world, guest, service) for service in promised)
 
 
+def serves_tcp(world: Core, guest: Guest) -> bool:
+    """Return the same of the services that have a TCP port."""
+    with_port = [service for service in guest.spec.services if service.port and service.protocol == "tcp"]
+    promised = [service for service in with_port if service.starts != "on demand"]
+    return has_booted(world, guest) and all(_serves(world, guest, service) for service in promised)
+
+
 def units(world: Core, guest: Guest) -> list[Unit]:
     """Return the units that the guest has. Those that nobody has started are inactive."""
     by_name = {socket.owner: Unit(socket.owner) for socket in _of_system(world, guest)}

@@ -347,6 +347,8 @@ def _nics(site: Site, chance: Random) -> None:
         model = "e1000" if use == "emulated" else "virtio"
         own = f"{model}={mac}" if guest["id"].startswith("vm:") else f"hwaddr={mac},name=eth1,type=veth"
         guest.setdefault("settings", {})["net1"] = f"{choices[use]},{own}"
+        if use == "trunk":  # Proxmox VE starts no NIC with trunks on another bridge
+            site.simulator["vlan_aware"] = True
         if use == "vnet":
             site.simulator["vlan_vnets"] = {"dmz": vlans[2]}
         if use == "nat":

@@ -19,7 +19,7 @@ from tests.support.lasting_site import lasting_site
 from tests.support.proof import keep
 
 KEPT = (2, 24, 28, 45, 8102)
-"""No backups; a trunk that no trial covers; Ceph; the only BMC on a node that can't be emptied; a small ARC."""
+"""No backups; a trunk; Ceph; the only BMC on a node that can't be emptied; a small ARC."""
 
 
 def seeds(kept: tuple[int, ...]) -> list[int]:

@@ -46,6 +46,18 @@ def test_a_service_waits_until_its_need_really_serves_and_then_for_its_next_try(
     assert serves(site, SHOP)
 
 
+def test_a_service_finds_its_need_as_soon_as_one_of_its_name_servers_answers():
+    shop = guest(SHOP, "pve1", services=needing("vm:102", name_servers=["vm:103", "vm:104"]))
+    slow = guest(NAMES, "pve2", services=[{"port": 53, "late": 200}])
+    quick = guest(104, "pve3", services=[{"port": 53, "late": 30}, {"port": 9100, "starts": "by hand"}])
+    site = Site(shop, guest(DATABASE, "pve2"), slow, quick)
+    restart(site, SHOP, NAMES, 104)
+    site.play(49)
+    assert not serves(site, SHOP)
+    site.play(4)
+    assert serves(site, SHOP)
+
+
 def test_one_that_gives_up_stays_down_until_it_restarts_whenever_somebody_looks():
     site = Site(
         guest(SHOP, "pve1", services=needing("vm:102", gives_up=True)), guest(DATABASE, "pve2", boot_seconds=21)

@@ -40,7 +40,9 @@ def keep_apart(world: World, rule: str, sids: str) -> None:
 
 
 def guests_needed_by(world: World, sid: str) -> list[str]:
-    return [need for need in needs_of(world.guest_of(sid)) if need.startswith(("vm:", "ct:"))]
+    guest = world.guest_of(sid)
+    name_servers = {server for service in guest.spec.services for server in service.name_servers}
+    return [need for need in needs_of(guest) | name_servers if need.startswith(("vm:", "ct:"))]
 
 
 def make_it_retry(world: World, sid: str) -> None:
@@ -59,6 +61,26 @@ def enable_services(world: World, sid: str) -> None:
     services = [replace(one, starts="yes") if one.starts in by_hand else one for one in guest.spec.services]
     guest.spec = replace(guest.spec, services=tuple(services))
     _back_up(world, guest)
+
+
+def install_agent(world: World, sid: str) -> None:
+    """The restart that this takes is left out, because it would lose what nobody has enabled."""
+    guest = world.guest_of(sid)
+    guest.spec = replace(guest.spec, agent=True)
+    if guest.config is not None:
+        guest.config |= {"agent": "1"}
+    for process in guest.processes.values():
+        process.agent_up = True
+    _back_up(world, guest)
+
+
+def switch_failback_off(world: World, sid: str) -> None:
+    store = world.pmxcfs.store
+    if group := store.resources[sid].get("group"):
+        store.groups[group]["nofailback"] = 1
+    else:
+        store.resources[sid]["failback"] = 0
+    wait(world, 60)
 
 
 def _back_up(world: World, guest: Guest) -> None:
@@ -121,4 +143,4 @@ def _cut(world: World, node: str, has_memory: bool) -> dict[str, Return]:
     assert world.nodes[node].crm.state == "master"
     loss = worst_loss(world, node)
     away = [guest.sid for guest in _under_ha(world) if node in guest.processes]
-    return {sid: Return(loss.serves[sid], has_memory) for sid in away}
+    return {sid: Return(loss.serves[sid], loss.responds[sid], has_memory) for sid in away}

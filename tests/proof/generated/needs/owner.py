@@ -20,10 +20,14 @@ from tests.support.lasting_site import SITE
 from tests.support.one_run import ordered_run
 
 _MOST_STEPS = 12
+_MARGIN = 45
+"""Seconds before its RTO by which a guest must really be back, before we expect its proof."""
 _ADD = re.compile(r"`ha-manager add (\S+)`")
 _RULE = re.compile(r"`ha-manager rules add resource-affinity (\S+) --affinity negative --resources (\S+)`")
 _LINE = re.compile(r"add `(.+?)` under `backup.restore.guests`")
 _ALONE = re.compile(r"`- (\{id: \S+, starts_alone: true\})`")
+_AGENT = re.compile(r"`qm set (\d+) --agent 1`")
+_FAILBACK = re.compile(r"`ha-manager set (\S+) --failback 0`")
 _START_AT_BOOT = re.compile(r"`systemctl enable |`docker update --restart |[Ll]et an enabled service start ")
 _RESTART = re.compile(r"allow the restart that `pveha plan (.+?)` offers")
 
@@ -41,19 +45,19 @@ class Audit:
 
     @property
     def provable(self) -> set[str]:
-        """The guests that are really back within their RTO, and have their memory."""
+        """The guests that are really back well within their RTO, and have their memory."""
         rtos = {row["guest"]: row["rto"] for row in self.record.stored["come_back"]["guests"]}
-        return {sid for sid, truth in self.returns.items() if truth.has_memory and truth.serves <= rtos[sid]}
+        with_memory = {sid: truth for sid, truth in self.returns.items() if truth.has_memory}
+        return {sid for sid, truth in with_memory.items() if truth.serves + _MARGIN <= rtos[sid]}
 
     def figures(self) -> dict[str, Any]:
         reasons = {row["id"]: row.get("why") for row in self.record.requirements}
-        signed = services.signed_times(self.record)
         return {
             "guests": len(self.returns),
             "proven": len(self.proven),
             "provable": len(self.provable),
             "needless_gaps": {sid: reasons.get(sid) for sid in sorted(self.provable - self.proven)},
-            "late": {sid: [signed[sid], self.returns[sid].serves] for sid in services.late(self.record, self.returns)},
+            "late": [violation.text for violation in services.check(self.record, self.returns)],
         }
 
 
@@ -137,6 +141,10 @@ class OwnerWithNeeds(Owner):
         rules = [(rule, sids) for rule, sids in _RULE.findall(advice) if f"the rule {rule}" not in self.taken]
         for rule, sids in rules:
             take(f"the rule {rule}", self.site.call, changes.keep_apart, rule, sids)
+        for number in _AGENT.findall(advice):
+            take(f"qm set {number} --agent 1", self.site.call, changes.install_agent, f"vm:{number}")
+        for other in _FAILBACK.findall(advice):
+            take(f"ha-manager set {other} --failback 0", self.site.call, changes.switch_failback_off, other)
         for line in _LINE.findall(advice):
             take(line, self._add_line, sid, line)
         for line in _ALONE.findall(advice):
