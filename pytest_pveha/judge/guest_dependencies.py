@@ -41,7 +41,9 @@ class Needs:
         guests = sorted({*group.needs, *absent})
         if outlook.starts_alone:
             return cls(machines=machines, asked=guests, is_declared=True)
-        # its copy never worked, so nobody has seen it wait for a guest
+        if boot and group.resumes and not absent:  # its copy has waited for them, and then needs a boot at most
+            return cls(guests, False, group.waited, group.resumes + boot.high, machines=machines, is_declared=True)
+        # its copy never worked, and nobody has seen it wait for a guest
         return cls(guests, gives_up=bool(guests), machines=machines, is_declared=True)
 
 

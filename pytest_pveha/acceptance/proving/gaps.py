@@ -332,9 +332,11 @@ NEEDS_MACHINE: Final = GapCode(
     "needs-machine",
     _UNPROVABLE,
     "Its restored copy came up without {missing:listed}, and asked for {needs:listed} in vain.",
-    "If it needs only {needs:listed}, and that doesn't fail with a node, add {details} under `backup.restore.guests` "
-    "in the inventory, and allow the restart that `pveha plan --preset acceptance --consent` then offers. Or make it "
-    "start without that, and back it up again.",
+)
+NAME_MACHINES: Final = (
+    "If it needs only {known}, and no node's failure stops {machines}, add {line} under `backup.restore.guests` in the "
+    "inventory, and allow the restart that `pveha plan --preset acceptance --consent` then offers. Or make it start "
+    "without that, and back it up again."
 )
 COPY_CANNOT_REACH: Final = GapCode(
     "copy-cannot-reach",

@@ -15,6 +15,7 @@ from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.terms.come_back import how_to_vouch
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.versions import version_numbers
 
 SEEN_IN_A_COPY: Final = (
@@ -55,14 +56,22 @@ def lacks_something(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
     if not needs.is_declared and (gap := _lacks_a_working_guest(site, guest)):
         return gap
     if needs.machines and not needs.is_declared:
-        addresses = ", ".join(f'"{address}"' if ":" in address else address for address in needs.machines)
-        line = f'`"{guest.sid}": {{needs: [{addresses}]}}`'
-        return gaps.NEEDS_MACHINE(line, missing=missing, needs=list(needs.machines))
+        # a copy must show that it retries, and none is made once the inventory names its machines
+        return starts_too_early(site, guest) if guest.may_give_up else _needs_machines(guest, missing)
     if boot.group is not None and boot.group.had_less_memory:
         return gaps.SMALL_COPY_LACKS_SERVICES(missing=missing)
     if needs.guests:
         return gaps.NEEDS_DID_NOT_HELP(missing=missing, needs=list(needs.guests))
     return gaps.COPY_LACKS_SERVICES(missing=missing)
+
+
+def _needs_machines(guest: GuestRecovery, missing: Sequence[str]) -> ProofGap:
+    machines = list(guest.needs.machines)
+    addresses = ", ".join(f'"{address}"' if ":" in address else address for address in machines)
+    line = f'`"{guest.sid}": {{needs: [{addresses}]}}`'
+    known = listed([*guest.needs.guests, *machines])
+    remedy = gaps.NAME_MACHINES.format(known=known, machines=listed(machines), line=line)
+    return gaps.NEEDS_MACHINE(remedy=remedy, missing=list(missing), needs=machines)
 
 
 def _lacks_a_guest(site: Evidence, guest: GuestRecovery) -> ProofGap | None:

@@ -5,12 +5,15 @@ that lacks a service gets only the guests that it has asked for, and only after 
 
 It first gets those that it asks for most often. If its services come back with these, it only looks the others up now
 and then, and the pause between two such lookups isn't one of its waits.
+
+A copy that needs a machine outside the cluster never works. But if it asks for that only once it has its guests, as
+after a name lookup, we still see whether it waits for those.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from math import inf
-from typing import Final
+from typing import Final, NamedTuple
 
 from pytest_pveha.base.clock import READ, SECOND
 from pytest_pveha.handles.backup import neighbour
@@ -30,6 +33,14 @@ _NEXT_TRY: Final = 60.0
 """Seconds beyond two of its pauses in which a copy that still tries does so."""
 _RESUMES: Final = 120.0
 """Seconds beyond two of its pauses in which a copy may resume, before it also gets what it asks for less often."""
+_SHORTEST_PAUSE: Final = 1.0
+
+
+class _Reaction(NamedTuple):
+    """What a copy does about guests that come late. The fields are those of ``GroupBoot``."""
+
+    gives_up: bool = False
+    resumes: float = 0.0
 
 
 @dataclass(slots=True)
@@ -54,7 +65,10 @@ class _Story:
     holds: list[float] = field(default_factory=list)
     """The seconds that it went without each layer of its needs."""
     was_restarted_since: bool = False
-    gives_up: bool = False
+    restarted_at: int = 0
+    """When we first restarted it because it lacked a service."""
+    had_failed: bool = False
+    """Whether one of its services had failed for good by then."""
     resumes: float = 0.0
     also_asked: Collection[str] = ()
     """The guests that it had asked for when it came up alone."""
@@ -160,18 +174,41 @@ class Needs:
                     (needs if router in self._observer.site.guests.sids else unmet).add(router)
             else:
                 also_asked.update(self._having(address, member))
-        resumes = story.resumes
-        if len(story.holds) > 1:  # we haven't seen how long it works between two needs
-            resumes += member.after_first_response
+        gives_up, resumes = self._how_it_went_on(member) if member.lacks_a_service else self._how_it_came_back(member)
         return GroupBoot(
             copies,
             needs=sorted(needs),
             unmet=sorted(unmet - needs - {member.sid}),
-            gives_up=story.gives_up and not member.lacks_a_service,
+            gives_up=gives_up,
             waited=round(min(story.holds, default=0.0), 1),
-            resumes=0.0 if story.gives_up else round(resumes, 1),
+            resumes=round(resumes, 1),
             also_asked=sorted(also_asked - needs - unmet),
         )
+
+    def _how_it_came_back(self, member: Member) -> _Reaction:
+        story = self._story(member)
+        if story.restarted_at:
+            return _Reaction(gives_up=True)
+        if len(story.holds) > 1:  # we haven't seen how long it works between two needs
+            return _Reaction(resumes=story.resumes + member.after_first_response)
+        return _Reaction(resumes=story.resumes)
+
+    def _how_it_went_on(self, member: Member) -> _Reaction:
+        """Return what a copy that still lacks a service did once it had its guests; nothing if we can't tell.
+
+        It waits for them if it then asked for all its other machines, and a restart has brought it no further.
+        """
+        story = self._story(member)
+        unreached = self._asked(member).keys() - story.peers.keys()
+        has_working_peers = not any(peer.lacks_a_service for peer in self.with_peers([member])[1:])
+        if not (story.restarted_at and unreached and has_working_peers):
+            return _Reaction()
+        first_asked = [story.asked_since[address] for address in unreached]
+        if min(first_asked) > story.restarted_at:
+            return _Reaction(gives_up=True)
+        if story.had_failed or min(first_asked) <= story.connected_at or max(first_asked) > story.restarted_at:
+            return _Reaction()
+        return _Reaction(resumes=max(story.pause, _SHORTEST_PAUSE))
 
     # --- the two kinds of round
 
@@ -196,7 +233,9 @@ class Needs:
         for member in restarting:
             story = self._story(member)
             story.was_restarted_since = True
-            story.gives_up = True
+            if not story.restarted_at:
+                story.restarted_at = self._clock.now().mono
+                story.had_failed = member.has_failed
             story.earlier_tries = story.tries
         if restarting:
             self._follow_again(restarting, restarting=True)
