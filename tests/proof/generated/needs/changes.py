@@ -10,7 +10,7 @@ from pytest_pveha.sim.world.world import World
 from tests.oracle.services import Return
 from tests.proof.generated.first_acceptance import needs_of
 from tests.proof.generated.lived_in_site import has_room_without
-from tests.proof.generated.needs.drawing import can_fail_over
+from tests.proof.generated.needs.drawing import OUTSIDE, can_fail_over
 from tests.support.lasting_site import in_fork, wait
 from tests.support.node_losses import make_master, worst_loss
 
@@ -43,6 +43,12 @@ def guests_needed_by(world: World, sid: str) -> list[str]:
     guest = world.guest_of(sid)
     name_servers = {server for service in guest.spec.services for server in service.name_servers}
     return [need for need in needs_of(guest) | name_servers if need.startswith(("vm:", "ct:"))]
+
+
+def needs_outside_machine(world: World, sid: str) -> bool:
+    """Return whether the guest does, or one that it needs."""
+    needs = needs_of(world.guest_of(sid))
+    return any(need in OUTSIDE or needs_outside_machine(world, need) for need in needs)
 
 
 def make_it_retry(world: World, sid: str) -> None:

@@ -28,7 +28,7 @@ _LINE = re.compile(r"add `(.+?)` under `backup.restore.guests`")
 _ALONE = re.compile(r"`- (\{id: \S+, starts_alone: true\})`")
 _AGENT = re.compile(r"`qm set (\d+) --agent 1`")
 _FAILBACK = re.compile(r"`ha-manager set (\S+) --failback 0`")
-_START_AT_BOOT = re.compile(r"`systemctl enable |`docker update --restart |[Ll]et an enabled service start ")
+_START_AT_BOOT = re.compile(r"`systemctl enable |`docker update --restart |[Ll]et an enabled service start |Start what ")
 _RESTART = re.compile(r"allow the restart that `pveha plan (.+?)` offers")
 
 
@@ -72,6 +72,8 @@ class OwnerWithNeeds(Owner):
     """The steps since the last of those."""
     _mended: set[str] = field(default_factory=set)
     """The names of the guests whose lines those were."""
+    _plans: set[str] = field(default_factory=set)
+    """The options of the plans that those lines call for. One plan serves all guests."""
 
     def live(self) -> None:
         self._accept()
@@ -127,6 +129,8 @@ class OwnerWithNeeds(Owner):
         for row in self.record.requirements:
             if row["kind"] == "guest" and row["state"] != "proven":
                 self._mend(row["id"], row["name"], row["why"])
+        while self._plans:
+            self._allow(["plan", SITE, *shlex.split(self._plans.pop())])
         return len(self.taken) > known
 
     def _mend(self, sid: str, name: str, advice: str) -> None:
@@ -150,14 +154,16 @@ class OwnerWithNeeds(Owner):
         for line in _ALONE.findall(advice):
             take(line, self._vouch, sid, line)
         for options in _RESTART.findall(advice):
-            take(f"the restarts that the plan offers for {sid}", self._allow, ["plan", SITE, *shlex.split(options)])
+            take(f"the restarts that the plan offers for {sid}", self._plans.add, options)
         if "Make its service retry" in advice and not rules:  # none is proposed, or HA hasn't taken it
             take(f"{sid} retries", self.site.call, changes.make_it_retry, sid)
         if _START_AT_BOOT.search(advice):
             take(f"systemctl enable in {sid}", self.site.call, changes.enable_services, sid)
 
     def _add_line(self, sid: str, line: str) -> bool:
-        """Add the line, unless the guest has a need that the record doesn't name. Return whether we added it."""
+        """Add the line if it is true, and the record names each guest that is needed. Return whether we added it."""
+        if not self.site.call(changes.needs_outside_machine, sid):
+            return False
         (boot,) = (row["boot"] for row in self.record.stored["come_back"]["guests"] if row["guest"] == sid)
         known = {*boot["group"].get("needs", ()), *boot["group"].get("unmet", ())}
         if not known.issuperset(self.site.call(changes.guests_needed_by, sid)):
