@@ -136,11 +136,11 @@ def _in_largest_group(copies: Sequence[Timed]) -> SharedBoot | None:
 
 
 def _only_asked_in_vain(copy: Timed) -> bool:
-    """Return whether the copy lacked a machine, and waited for no other copy.
+    """Return whether the copy lacked a machine. One that has got other copies was restarted, so its hold isn't timed.
 
     A restart may then prove the guest, but only the copy shows how much other boots slow its system down.
     """
-    return copy.group is not None and bool(copy.group.unmet) and not copy.group.needs
+    return copy.group is not None and bool(copy.group.unmet)
 
 
 def _with_facts_of_copy(boot: Timed, line: BootLine) -> Timed:

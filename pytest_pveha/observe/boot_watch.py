@@ -182,7 +182,7 @@ class BootWatch:
             held=sorted(self._held),
             newer=sorted(last.newer),
             unseen=sorted([*last.unseen, *left_out, *programs_among(self._offer.not_enabled)]),
-            not_enabled=sorted(self._offer.not_enabled.intersection(last.missing).difference(failed)),
+            not_enabled=sorted(last.not_enabled(self._offer).difference(failed)),
             started_anyway=sorted(by_hand & last.present) if self._copy else (),
             not_awaited=sorted(last.not_awaited),
         )

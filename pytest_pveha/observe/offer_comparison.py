@@ -44,6 +44,8 @@ class Comparison:
     """What could be ``unseen``, and is back."""
     not_awaited: set[str] = field(default_factory=set)
     """The guest's further units, which a later reading may take for services that a boot must bring back."""
+    never_started: set[str] = field(default_factory=set)
+    """Those of them that a copy has neither enabled nor started, such as a Windows service of the type Manual."""
 
     @property
     def back(self) -> set[int | str]:
@@ -56,6 +58,14 @@ class Comparison:
     @property
     def present(self) -> set[str]:
         return {*self.running, *(port_name(TCP, port) for port in self.open)}
+
+    def not_enabled(self, offer: Offer) -> set[str]:
+        """Return what is missing because nothing starts it at boot.
+
+        One service may start another that isn't enabled. So that explains a port only if nothing else is missing.
+        """
+        ports = {port_name(one.protocol, one.port) for one in offer.sockets if one.owner in self.never_started}
+        return self.missing if self.missing <= ports else self.missing & offer.not_enabled
 
     def add_network_ports(self, offer: Offer, now: Reached, *, of_copy: bool) -> None:
         """Compare the ports that accept from outside. Each must do so on its former addresses that the guest still has.
@@ -90,7 +100,10 @@ class Comparison:
             else:
                 self.stopped.add(name)
         self.not_awaited.update(offer.unsure_units)
-        if not of_copy:  # our restart also starts what had ended, or had been stopped
+        if of_copy:
+            idle = [units[name] for name in offer.unsure_units & units.keys() if units[name].state is State.IDLE]
+            self.never_started.update(unit.name for unit in idle if not unit.is_enabled)
+        else:  # our restart also starts what had ended, or had been stopped
             self.not_awaited.update(name for name in active - offer.units if units[name].starts is Starts.AT_BOOT)
         self.optional.update(offer.unsure_units & active)
         self.unseen.update(offer.unsure_units - active)

@@ -56,6 +56,10 @@ class _Story:
     """What it had asked of each address when we last looked."""
     asked_since: dict[str, int] = field(default_factory=dict)
     """When we first saw it ask for each address."""
+    pause_before: dict[str, float] = field(default_factory=dict)
+    """Its ``pause`` at each of those moments."""
+    earlier_pause: float = 0.0
+    """Its ``pause`` when it went on to its newest layer. Later ones, as for a spare name server, are no waits."""
     earlier_tries: int = 0
     """How often it had asked its peers when it was last connected or restarted."""
     retried: set[str] = field(default_factory=set)
@@ -81,7 +85,8 @@ class _Story:
     def pause(self) -> float:
         """The longest seconds between two tries of a service that waits for its peers."""
         addresses = self.retried or self.peers
-        return max((request.pause for address, request in self.requests.items() if address in addresses), default=0.0)
+        pauses = [request.pause for address, request in self.requests.items() if address in addresses]
+        return max([self.earlier_pause, *pauses])
 
 
 class Needs:
@@ -208,7 +213,7 @@ class Needs:
             return _Reaction(gives_up=True)
         if story.had_failed or min(first_asked) <= story.connected_at or max(first_asked) > story.restarted_at:
             return _Reaction()
-        return _Reaction(resumes=max(story.pause, _SHORTEST_PAUSE))
+        return _Reaction(resumes=max(_SHORTEST_PAUSE, *(story.pause_before[address] for address in unreached)))
 
     # --- the two kinds of round
 
@@ -245,6 +250,9 @@ class Needs:
         story = self._story(member)
         site = self._observer.site
         story.holds.append(self._held_for(member, wishes))
+        if all(story.asked_since[address] > story.connected_at for address in wishes):
+            story.earlier_pause = max(story.pause_before[address] for address in wishes)
+            story.retried.clear()
         story.peers |= wishes
         story.retried.update(address for address in wishes if story.requests[address].tries > 1)
         story.earlier_tries = story.tries
@@ -400,6 +408,7 @@ class Needs:
         story = self._story(member)
         story.requests = member.heard().asked if member.copy.has_neighbour else {}
         story.asked_since = dict.fromkeys(story.requests, self._clock.now().mono) | story.asked_since
+        story.pause_before = dict.fromkeys(story.requests, story.pause) | story.pause_before
         return story.requests
 
     def _having(self, address: str, asker: Member) -> list[str]:

@@ -191,6 +191,30 @@ def test_a_name_lookup_is_no_wait_and_only_the_first_layer_is_held_for_the_rto()
 
 
 @pytest.mark.slow
+def test_a_copy_shows_how_it_waits_for_its_name_servers_also_if_it_then_needs_a_nas():
+    names = ["vm:105", "vm:106"]
+
+    def by_name(sid, needs, **more):
+        return guest(sid, also_asks=names) | {"services": [{"port": 8080, "needs": needs, **more}]}
+
+    outcome = restored(
+        by_name("vm:101", "vm:107", name_servers=names),
+        by_name("vm:102", "192.0.2.7", name_servers=names),
+        by_name("vm:103", "192.0.2.7", name_servers=names, gives_up=True),
+        by_name("vm:104", "192.0.2.7"),
+        *(guest(sid) | {"services": [{"port": 53}]} for sid in names),
+        guest("vm:107", boot_seconds=40),
+        rto="4 min",
+    )
+    shop, waiting, giving_up, by_address = (groups(outcome)[f"vm:10{number}"] for number in (1, 2, 3, 4))
+    assert (shop["needs"], shop["resumes"] < 20) == ([*names, "vm:107"], True), shop
+    assert (0 < waiting["resumes"] < 20, "gives_up" in waiting) == (True, False), waiting
+    assert (giving_up["gives_up"], "resumes" in giving_up) == (True, False)
+    assert {"gives_up", "resumes"}.isdisjoint(by_address)
+    assert [boots(outcome)[sid]["shared"]["high"] < 30 for sid in ("vm:102", "vm:103", "vm:104")] == [True] * 3
+
+
+@pytest.mark.slow
 def test_the_pause_of_a_service_that_asks_seldom_counts_beside_one_that_asks_often():
     services = [{"port": 8080, "needs": "vm:102", "retry": 2}, {"port": 8081, "needs": "vm:103", "retry": 25}]
     outcome = restored(guest("vm:101") | {"services": services}, guest("vm:102"), guest("vm:103"))

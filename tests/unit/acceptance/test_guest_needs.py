@@ -219,6 +219,14 @@ def test_after_the_proposed_line_a_restart_is_due_and_proves_the_guest(lab: Lab,
     assert web(lab).has_gap(gaps.NEEDS_MACHINE)
 
 
+@pytest.mark.parametrize(("seen", "gap"), [({"gives_up": True}, gaps.GIVES_UP), ({"resumes": 5}, gaps.NEEDS_MACHINE)])
+def test_a_guest_must_wait_for_its_name_server_before_it_gets_the_line_for_its_nas(
+    lab: Lab, copied: Copied, seen: dict[str, Any], gap: gaps.GapCode
+) -> None:
+    copied(lacking(unmet=[NAS], needs=[DB], **seen))
+    assert web(lab).has_gap(gap)
+
+
 def test_a_unit_that_is_not_enabled_is_named(lab: Lab, copied: Copied) -> None:
     copied(replace(lacking(), not_enabled=["snmpd.service"]))
     assert "`systemctl enable snmpd.service`" in web(lab).remedy

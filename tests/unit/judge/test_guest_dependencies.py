@@ -192,6 +192,16 @@ def test_the_inventory_excuses_only_outside_machines(boots: list[Timed], declare
     assert shop(guest(SHOP, merged(*boots), outside_needs=declared), guest(DB, copy())).in_time is in_time
 
 
+@pytest.mark.parametrize(("unmet", "in_time"), [([NAS], InTime.YES), ([NAS, DB], InTime.UNKNOWN)])
+def test_a_guest_with_a_nas_may_boot_anew_after_the_name_server_for_which_it_waited(
+    unmet: list[str], in_time: InTime
+) -> None:
+    boot = merged(lacking(unmet=unmet, needs=[DNS], resumes=5), restart(10))
+    recovery = shop(guest(SHOP, boot, outside_needs=[NAS]), guest(DNS, copy(90)), guest(DB, copy()))
+    assert recovery.in_time is in_time
+    assert in_time is InTime.UNKNOWN or recovery.latest == 205 + 90 + 5 + 10
+
+
 def test_the_inventory_can_say_that_a_guest_with_a_nas_only_asks_its_name_server() -> None:
     boot = merged(lacking(unmet=[NAS], needs=[DNS]), restart())
     recovery = shop(guest(SHOP, boot, outside_needs=[NAS], starts_alone=True), guest(DNS, copy(90)))

@@ -8,6 +8,7 @@ import pytest
 from pytest_pveha.base.clock import SECOND
 from pytest_pveha.base.errors import Unreachable
 from pytest_pveha.handles.guests.guest_sockets import TCP, Socket
+from pytest_pveha.handles.guests.guest_units import State, Unit
 from pytest_pveha.handles.network.offered_ports import Reached
 from pytest_pveha.logbook.kinds import Services
 from pytest_pveha.observe.boot_watch import BootWatch, CopyOf
@@ -89,6 +90,20 @@ def test_a_port_is_not_missing_if_we_have_lost_sight_of_the_guest() -> None:
 def test_a_port_is_not_missing_if_we_have_never_found_the_guest() -> None:
     watch, _, _ = watched(offering(443), {}, addresses=())
     assert (watch.has_ended, watch.services) == (False, None)
+
+
+@pytest.mark.parametrize(
+    ("is_enabled", "closed", "named"),
+    [(False, {9100}, {"port 9100"}), (True, {9100}, set()), (False, {80, 9100}, set())],
+)
+def test_a_manual_service_of_windows_explains_its_port_if_a_copy_lacks_nothing_else(
+    is_enabled: bool, closed: set[int], named: set[str]
+) -> None:
+    sockets = frozenset({Socket(TCP, OWN, 9100, "exporter"), Socket(TCP, OWN, 80, "shop")})
+    offer = Offer(frozenset({80, 9100}), sockets=sockets, unsure_units=frozenset({"exporter"}))
+    found = Comparison(closed=closed)
+    found.add_units(offer, {"exporter": Unit("exporter", State.IDLE, is_enabled=is_enabled)}, of_copy=True)
+    assert found.not_enabled(offer) == named
 
 
 BOTH = (OWN, FLOATING)

@@ -28,7 +28,9 @@ _LINE = re.compile(r"add `(.+?)` under `backup.restore.guests`")
 _ALONE = re.compile(r"`- (\{id: \S+, starts_alone: true\})`")
 _AGENT = re.compile(r"`qm set (\d+) --agent 1`")
 _FAILBACK = re.compile(r"`ha-manager set (\S+) --failback 0`")
-_START_AT_BOOT = re.compile(r"`systemctl enable |`docker update --restart |[Ll]et an enabled service start |Start what ")
+_START_AT_BOOT = re.compile(
+    r"`systemctl enable |`docker update --restart |[Ll]et an enabled service start |Start what "
+)
 _RESTART = re.compile(r"allow the restart that `pveha plan (.+?)` offers")
 
 
