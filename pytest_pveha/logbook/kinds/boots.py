@@ -117,11 +117,11 @@ class GroupBoot(Shape):
     unmet: Omitted[Sequence[str]] = ()
     """What else it asked for and didn't get: guests by their ids, and other machines by their addresses."""
     gives_up: Omitted[bool] = False
-    """Whether its services came back only after a restart, when its ``needs`` were up."""
+    """Whether its services came back, or asked for ``unmet``, only after a restart when its ``needs`` were up."""
     waited: Omitted[float] = 0.0
     """The fewest seconds for which we kept one of its ``needs`` from it."""
     resumes: Omitted[float] = 0.0
-    """The most seconds from the moment that its ``needs`` are back until its own services are."""
+    """The most seconds from the moment that its ``needs`` are back until its own services are, or ask for ``unmet``."""
     also_asked: Omitted[Sequence[str]] = ()
     """The guests that it asked for in vain, although it lacked no service that we know of."""
     load: Omitted[BootLoad | None] = None

@@ -16,15 +16,16 @@ from tests.support.proof import keep
 
 KEPT = (
     119102,  # needs that don't fit together
-    119103,  # VMs without an agent, and a repaired guest
+    119103,  # a name server with a Windows service that was started by hand
     119106,  # needs whose own copies lack something
     119303,  # the slowest restore, beside copies that lack a service
-    119308,  # a VM without an agent that needs another guest
-    119516,  # a restart proves a guest that needs a NAS, and other boots slow it down
+    119308,  # a VM without an agent that has a worker
+    119516,  # two name servers on one node, and boots that slow each other much
     119807,  # a database that fits only with half its memory
     119816,  # guests that were only restarted, for lack of memory
-    119915,  # a VM without an agent whose need is broken
-    119917,  # a VM whose firewall hides its ports, and that needs a guest outside HA
+    119915,  # a restart proves a guest that needs a NAS
+    119917,  # a database without an agent, on two nodes
+    132002,  # a chain of four guests behind two name servers
 )
 
 
