@@ -1,6 +1,7 @@
 """A site's status as records and runs store it, with the sentences above the signatures."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
 
 from pytest_pveha.acceptance.counting.expiry import is_loss
 from pytest_pveha.acceptance.known_boots import timed_in
@@ -14,6 +15,8 @@ from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, K
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.watched_packages import Proofs
+
+_NOTHING_TO_SIGN: Final = "The acceptance of {cluster} is not complete, so there is nothing to sign yet."
 
 
 def criteria(status: Status) -> tuple[AcceptanceCriterion, ...]:
@@ -37,9 +40,9 @@ def attestation(status: Status) -> str:
     if status.having(State.FAILED):
         return f"I attest that {cluster} is not accepted. {versions}"
     if status.is_complete:
-        accepted = f"I attest that {cluster} is accepted, with the results and limits on this page."
+        accepted = f"I attest that {cluster} is accepted, with the results and limits of this record."
         return words.joined(accepted, versions, *_not_seen(status), *_closing(status))
-    return words.joined(f"I attest that the acceptance of {cluster} is not complete.", versions, *_not_seen(status))
+    return words.joined(_NOTHING_TO_SIGN.format(cluster=cluster), versions, *_not_seen(status))
 
 
 def _of_standby(status: Status) -> str:
@@ -52,7 +55,7 @@ def _of_standby(status: Status) -> str:
     guests = f"{len(status.having(State.PROVEN))} of {counted(len(standby.guests), 'guest')}"
     shown = f"It has restored {guests} of {standby.first_site} within the RTO."
     if not status.is_complete:
-        return f"I attest that the acceptance of {cluster} is not complete. {shown}"
+        return words.joined(_NOTHING_TO_SIGN.format(cluster=cluster), shown)
     first = f"I attest that {cluster} is accepted as the standby for {standby.first_site}."
     backups = "At the drill, their newest backups were no older than the RPO, and no further apart than that."
     return words.joined(first, shown, backups, "DNS, routing and the way back are not proven.", *_closing(status))

@@ -17,8 +17,9 @@ from pytest_pveha.acceptance.earlier_records import newest_record, record_folder
 from pytest_pveha.acceptance.inputs import INPUTS, RecordInputs, Writer
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.overview import list_site
-from pytest_pveha.acceptance.pdf import pdf, renderer
-from pytest_pveha.acceptance.record_text import BEFORE_YOU_SIGN, SIMULATED, AcceptanceDocument, document
+from pytest_pveha.acceptance.pdf import pdf, renderer, why_incomplete
+from pytest_pveha.acceptance.record_page import record_page
+from pytest_pveha.acceptance.record_text import AcceptanceDocument, document
 from pytest_pveha.acceptance.status import read_archive
 from pytest_pveha.acceptance.stored_record import Record
 from pytest_pveha.base import garbage
@@ -29,12 +30,13 @@ from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.logbook.evidence.manifest import MANIFEST, RECORD, RECORDS, SIGNATURE, SOURCES, digest
 from pytest_pveha.results.history.present_site import PresentSite
 from pytest_pveha.results.history.runs import Tell
+from pytest_pveha.results.report import places
 from pytest_pveha.results.report.html import STYLE, style, templates
 from pytest_pveha.run.read_present_site import look
 from pytest_pveha.run.result_files import ResultFiles
 
-PAGE: Final = "acceptance.html"
-PDF: Final = "acceptance.pdf"
+PAGE: Final = places.RECORD_PAGE
+PDF: Final = places.RECORD_PDF
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,8 +135,11 @@ def write_record(
     except OSError as error:
         raise UsageError(f"no record was written: {error.filename or site}: {error.strerror}") from None
     lines += [why_not_continued(old) for old in unusable]
+    page = document(record, grouped=True)
+    if garbled := why_incomplete(page):
+        lines.append(f"warning: {garbled}")
     lines += list_site(reports, inventory, status)
-    return WrittenRecord(folder, status, document(record, grouped=True), lines)
+    return WrittenRecord(folder, status, page, lines)
 
 
 @contextmanager
@@ -162,16 +167,11 @@ def rendered(site: Path, record: Record) -> dict[str, bytes]:
     """Return file name → content for the record's folder: JSON, page, style, PDF, and the sources' checksums."""
     content = dumped(record)
     footer = f"SHA-256 of {RECORD}: {hashlib.sha256(content).hexdigest()}"  # ties the paper to the sealed folder
-    template = templates().get_template("acceptance.html.j2")
-    ungrouped = document(record, grouped=False)
-    page = template.render(
-        page=ungrouped, first=ungrouped.first, notes_title=BEFORE_YOU_SIGN, footer=footer, simulated=SIMULATED
-    )
     sources = sorted({run.folder for run in record.runs} | {outage.folder for outage in record.incidents})
     sums = "".join(f"{digest(site / name / MANIFEST)}  ../../{name}/{MANIFEST}\n" for name in sources)
     return {
         RECORD: content,
-        PAGE: page.encode("utf-8", "replace"),
+        PAGE: record_page(site, record, footer).encode("utf-8", "replace"),
         STYLE: (style() + templates().get_template("acceptance.css").render()).encode(),
         PDF: pdf(document(record, grouped=True), footer),
         SOURCES: sums.encode("utf-8", "replace"),

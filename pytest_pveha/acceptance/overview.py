@@ -22,6 +22,7 @@ from pytest_pveha.results.overview.site import AcceptanceState, DeclaredSite, Du
 from pytest_pveha.results.report.comparison_text import since
 from pytest_pveha.results.report.files import environment_of
 from pytest_pveha.results.report.key_figures import figures
+from pytest_pveha.results.report.owners_question import Answer
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import still_open, summarise
 from pytest_pveha.run.selection.waivers import in_force
@@ -107,10 +108,10 @@ def _regression(status: Status, last_test: RunSummary) -> str:
 
 
 def _acceptance(status: Status) -> AcceptanceState:
-    answer = owners_answer(status)
+    answer = owners_answer(status) or Answer()
     open_text = still_open(Completeness(criteria(status), (), ""))
-    lead, within = (answer.lead, answer.within) if answer else ("", None)
-    return AcceptanceState(status.verdict, status.is_complete, words.clean(lead), words.clean(open_text), within)
+    lead, open_text, lost_data = words.clean([answer.lead, open_text, answer.lost_data])
+    return AcceptanceState(status.verdict, status.is_complete, lead, open_text, answer.within, lost_data)
 
 
 def _due(status: Status) -> tuple[DueFaults, ...]:
@@ -148,6 +149,7 @@ def _in_short(run: SourceRun, *, with_page_one: bool = False) -> RunSummary:
     compared = since(stored.environment.comparison, verdict)
     worse = f"{compared.sentence}. {compared.changes}." if compared and compared.state == "worse" else ""
     short = RunSummary(run.id, run.folder, run.began.isoformat(), verdict, figures(stored.verdict), worse)
+    short = replace(short, on_test_guests=run.spared)
     if not with_page_one:
         return short
     summary = summarise(stored)

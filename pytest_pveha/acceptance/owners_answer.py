@@ -6,8 +6,7 @@ from pytest_pveha.acceptance.attestation import criteria
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.logbook.kinds import Timed
-from pytest_pveha.results.report import come_back
-from pytest_pveha.results.report.causes import GuestNames
+from pytest_pveha.results.report.causes import GuestNames, names_on_cluster
 from pytest_pveha.results.report.owners_question import Answer, KnownSite, answer
 from pytest_pveha.results.report.verdict_values import read_test
 from pytest_pveha.results.report.without_ha_guests import HandOver
@@ -25,7 +24,7 @@ def owners_answer(status: Status) -> Answer | None:
     forecasts = [
         known.forecast for sid, known in site.answers.items() if known.forecast.outlook.ha == (sid in under_ha)
     ]
-    names = {**come_back.names(forecasts), **site.inventory.model.names}
+    names = {**names_on_cluster(forecasts), **site.inventory.model.names}
     test_guests = set[str]().union(*(run.test_guests for run in site.runs))
     return answer(
         KnownSite(
@@ -37,6 +36,7 @@ def owners_answer(status: Status) -> Answer | None:
             names=GuestNames(names, test_guests),
             on_test_guests=any(result.on_test_guests for result in site.fresh),
             hand_over=_hand_over(site),
+            rpos=site.rpos,
         )
     )
 

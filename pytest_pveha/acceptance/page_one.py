@@ -1,7 +1,8 @@
 """Page one of the record: the same answers as a run's, for all runs of the site."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from typing import Final
 
 from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.comparison import about_worse_figures
@@ -11,8 +12,8 @@ from pytest_pveha.judge import display_names
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import GuestStops, Outage, Stall
-from pytest_pveha.results.report import come_back, result_texts, scope, summary
-from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
+from pytest_pveha.results.report import result_texts, scope, summary
+from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes, names_on_cluster
 from pytest_pveha.results.report.comparison_text import day
 from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
@@ -20,10 +21,14 @@ from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.verdicts import QUALIFIERS, Outcome, is_test
 
+BEFORE_YOU_SIGN: Final = "Before you sign"
+AS_MASTER: Final = "Lost as CRM master"
+SIGN: Final = "Sign this record."
+
 
 def page_one(record: Record) -> summary.Summary:
     """Return the summary of a record whose texts are printable."""
-    names = GuestNames({**come_back.names(record.forecasts), **record.guests}, record.test_guest_ids)
+    names = GuestNames({**names_on_cluster(record.forecasts), **record.guests}, record.test_guest_ids)
     progress = record.completeness
     is_accepted = record.outcome is Outcome.ACCEPTED
     reasons = [] if is_accepted else causes(map(_as_test, record.results), names)
@@ -42,10 +47,11 @@ def page_one(record: Record) -> summary.Summary:
         timeline=summary.timeline(record.classic, names, record.answer),
         causes=tuple(reason for reason in reasons if not (has_repairs and _is_of_checks(reason))),
         steps=(sign,) if progress.is_complete else progress.steps,
-        notes=tuple(words.named(note, names.guests, with_ids=False) for note in _notes(record)),
+        notes=tuple(notes(record, names.guests)),
         facts=_facts(record),
         answer=record.answer,
         acceptance=summary.still_open(progress),
+        is_acceptance=True,
     )
 
 
@@ -139,9 +145,9 @@ def _scope(record: Record, classics: int, names: GuestNames) -> Iterator[scope.F
     for fact in scope.facts(tests, classics, record.completeness.requirements, record.forecasts):
         yield fact
         if fact.label == scope.NODES and record.lost_as_master:
-            yield scope.Fact("Lost as CRM master", listed(record.lost_as_master))
+            yield scope.Fact(AS_MASTER, listed(record.lost_as_master))
         elif fact.label == scope.NODES:
-            yield scope.Fact("Lost as CRM master", "not proven, and that failover is the slowest")
+            yield scope.Fact(AS_MASTER, "not proven, and that failover is the slowest")
     yield from scope.production(_harm(record), names.guests)
 
 
@@ -200,16 +206,20 @@ def how_to_sign(record: Record) -> str:
         return "To sign for the present state, write a new record once all can be checked."
     if record.continues and not record.continues.needs_signature:
         return "If you have signed an earlier record, file this one with it."
-    return "Sign this record."
+    return SIGN
 
 
-def _notes(record: Record) -> Iterator[str]:
-    """Yield what a signer must know. The tables behind page one have each item."""
+def notes(record: Record, names: Mapping[str, str], *, with_guests: bool = True) -> list[str]:
+    """Return what a signer must know. ``with_guests`` includes why the excepted guests have no proof."""
+    return [words.named(note, names, with_ids=False) for note in _notes(record, with_guests=with_guests)]
+
+
+def _notes(record: Record, *, with_guests: bool) -> Iterator[str]:
     yield from record.unchecked
     yield from about_worse_figures(record)
     if record.standby:
         yield record.standby.unproven
-    yield from _why_excepted(record.completeness)[: summary.MOST_CAUSES]
+    yield from _why_excepted(record.completeness, with_guests=with_guests)[: summary.MOST_CAUSES]
     if stale := [row.node for row in record.tested_nodes if row.stale]:
         yield f"The last test of {listed(stale)} no longer counts."
     if record.unseen_nodes:
@@ -217,14 +227,15 @@ def _notes(record: Record) -> Iterator[str]:
     yield from _named_history(record)
     yield from _counted_history(record)
     if record.warnings:
-        yield f"The following pages have {counted(len(record.warnings), 'warning')}. Warnings don't change the result."
+        kinds = counted(len({row.code for row in record.warnings}), "warning")  # as a run's report counts them
+        yield f"The following pages have {kinds} for the administrators. Warnings don't change the result."
 
 
-def _why_excepted(progress: Completeness) -> list[str]:
+def _why_excepted(progress: Completeness, *, with_guests: bool) -> list[str]:
     """Return a line for each reason for which the signer accepts requirements without proof, with their names."""
     names_by_reason: dict[str, list[str]] = {}
     for requirement in progress.requirements:
-        if requirement.state is State.EXCEPTED:
+        if requirement.state is State.EXCEPTED and (with_guests or requirement.kind is not Kind.GUEST):
             names_by_reason.setdefault(words.first_sentences(requirement.why, 0), []).append(requirement.name)
     return [f"No proof for {listed(names)}: {why}" for why, names in names_by_reason.items()]
 

@@ -3,7 +3,7 @@
 import hashlib
 import io
 import math
-import re
+import unicodedata
 import zlib
 from collections.abc import Iterator, Sequence
 from functools import cache
@@ -17,16 +17,14 @@ from reportlab.lib.pagesizes import A4
 from reportlab.lib.styles import ParagraphStyle
 from reportlab.pdfbase import pdfmetrics, ttfonts
 
-from pytest_pveha.acceptance.record_text import (
-    BEFORE_YOU_SIGN,
-    FACTS,
-    RESULT,
-    SIMULATED,
-    AcceptanceDocument,
-    RecordTable,
-)
-from pytest_pveha.results.report import badges, picture
-from pytest_pveha.results.report.summary import COVERS, NEXT, Summary
+from pytest_pveha.acceptance import guest_lines
+from pytest_pveha.acceptance.guest_lines import GuestLine
+from pytest_pveha.acceptance.record_tables import RecordTable, Row
+from pytest_pveha.acceptance.record_text import ALL_STEPS, FACTS, RESULT, SIMULATED, AcceptanceDocument
+from pytest_pveha.acceptance.signed_page import LIMITS, TESTED, SignedPage
+from pytest_pveha.results.report import badges, come_back, picture, places
+from pytest_pveha.results.report.guest_time import KEY, TIME_PAINTS, GuestTime
+from pytest_pveha.results.report.summary import Summary
 from pytest_pveha.terms import words
 
 MOST_PAGES: Final = 4
@@ -50,6 +48,8 @@ _BODY = 9.0
 _NOTE = 8.0
 _SIZE = 7.0
 _PADDING = 2
+_RIGHT_TO_LEFT: Final = ("R", "AL", "AN")
+"""Unicode's classes of the letters that ReportLab would print backwards."""
 _TABLE_FRAME: Final = 53
 """The height of a table's title, head and last line."""
 
@@ -67,6 +67,19 @@ def pdf(document: AcceptanceDocument, footer: str) -> bytes:
         room -= _HEIGHT / 8  # page breaks have wasted some height, so try again with fewer rows
 
 
+def why_incomplete(document: AcceptanceDocument) -> str:
+    """Return a sentence if the PDF has numbers in place of some letters; empty if it can show all."""
+    _register_fonts()
+    texts = [repr(document.first), repr(document.summary)]
+    for table in document.tables:
+        texts += map("".join, table.rows)
+    if all(map(_has_glyph, set("".join(texts)) - {"→"})):
+        return ""
+    return (
+        f"The PDF can't show some letters, and has their numbers instead. Print {places.RECORD_PAGE}, which has them."
+    )
+
+
 def renderer() -> str:
     """Return what decides a PDF's bytes on this machine, besides our code."""
     try:
@@ -78,7 +91,7 @@ def renderer() -> str:
     return f"ReportLab {reportlab.Version}, zlib {zlib.ZLIB_RUNTIME_VERSION}, {_SYSTEM_FONT} {font}"
 
 
-def _height(table: RecordTable, rows: Sequence[Sequence[str]]) -> float:
+def _height(table: RecordTable, rows: Sequence[Row]) -> float:
     cells = [_cells(table, row, _SIZE) for row in rows]
     return float(_grid(cells, list(table.columns.values()), _PADDING).wrap(_WIDTH, math.inf)[1])
 
@@ -113,9 +126,14 @@ def _laid_out(document: AcceptanceDocument, footer: str, counts: Sequence[int]) 
         line.drawOn(canvas, _MARGIN, _MARGIN / 2)
 
     story = [platypus.KeepInFrame(_WIDTH, _HEIGHT, _first_page(document), mode="shrink"), platypus.PageBreak()]
+    drawing = list(_failover(document.summary))
     for table, count in zip(document.tables, counts, strict=True):
         rows = table.rows[:count]
-        story += [platypus.CondPageBreak(70), _heading(table.title), _table(table, rows, _SIZE, _PADDING)]
+        if table.title != ALL_STEPS:  # the steps come first
+            story += drawing
+            drawing = []
+        story += [platypus.CondPageBreak(90), _heading(table.title), *_small(table.note)]
+        story.append(_table(table, rows, _SIZE, _PADDING))
         if rest := len(table.rows) - len(rows):
             story.append(
                 _text(f"… and {rest} more in acceptance.html, which the same signature covers.", _SIZE, bold=True)
@@ -131,35 +149,46 @@ def _laid_out(document: AcceptanceDocument, footer: str, counts: Sequence[int]) 
 
 def _first_page(document: AcceptanceDocument) -> list[Any]:
     """Return the flowables of page one, down to a line for each signature."""
-    summary = document.first
+    summary = document.summary
+    first = document.first
     facts = " · ".join(f"{name}: {text}" for name, text in summary.facts.items())
-    page = []
-    if summary.simulated:
-        page.append(_text(SIMULATED, _BODY, _OPEN, bold=True, spaceAfter=4))
-    page += [_text(summary.subject, 10, bold=True), _text(facts, _NOTE, _SOFT)]
-    page += [*_answer(summary), *_failover(summary), *_measured(summary), *_scope(summary)]
-    page += [_heading(NEXT), *_next(summary), *_notes(summary)]
-    page.append(_text(document.attestation, _BODY, spaceBefore=12))
+    warnings = [SIMULATED if summary.simulated else "", why_incomplete(document)]
+    page = [_text(warning, _NOTE, _OPEN, bold=True, spaceAfter=4) for warning in warnings if warning]
+    page += [_text(summary.subject, 11, bold=True), _text(facts, _NOTE, _SOFT)]
+    page += [*_answer(summary, first), *_guests(first.guests), *_tested(first)]
+    page += [*_bullets(LIMITS, first.limits), *_bullets(first.notes_title, first.notes)]
+    page.append(_text(first.attestation, _BODY, spaceBefore=14))
     # a line to write on above each label; the odd columns are gaps
     lines = [("LINEABOVE", (column, 0), (column, 0), 0.6, _INK) for column in (0, 2, 4)]
-    for role, name in document.signers.items():
+    for role, name in first.signers.items():
         labels = (f"{role}: {name}" if name else f"{role} (name)", "", "Place and date", "", "Signature")
         cells = [_text(label, _NOTE, _SOFT) for label in labels]
-        page += [platypus.Spacer(0, 24), _grid([cells], (36, 3, 24, 3, 34), 2, *lines)]
+        page += [platypus.Spacer(0, 26), _grid([cells], (36, 3, 24, 3, 34), 2, *lines)]
     return page
 
 
-def _answer(summary: Summary) -> Iterator[Any]:
-    """Yield the owner's answer, and the verdict."""
-    if summary.answer:
-        yield platypus.Spacer(0, 7)
-        for sentence in re.split(r"(?<=\.) ", summary.answer.lead):
-            yield _text(sentence, 13, bold=True)
-        yield _text(summary.answer.basis, _BODY, spaceBefore=3)
-        yield from _bullets(summary.limits)
-    size = 13 if summary.answer else 20
-    yield _text(summary.title, size, _colour(summary.word), bold=True, spaceBefore=7, spaceAfter=1)
-    yield _text(summary.explanation, 9.5)
+def _answer(summary: Summary, first: SignedPage) -> Iterator[Any]:
+    """Yield the verdict, and the owner's answer."""
+    yield _text(summary.title, 20, _colour(summary.word), bold=True, spaceBefore=12, spaceAfter=3)
+    if first.lead:
+        yield _text(first.lead, 13, bold=True, spaceAfter=3)
+    status = words.joined(first.status, "Page two says what to do next." if first.has_steps else "")
+    yield from (_text(text, 9.5, spaceAfter=2) for text in (first.data, status) if text)
+
+
+def _guests(lines: Sequence[GuestLine]) -> Iterator[Any]:
+    if not lines:
+        return
+    rows: list[Any] = [[_text(column, _NOTE, _SOFT, bold=True) for column in guest_lines.COLUMNS]]
+    for line in lines:
+        within = [_text(line.within, _BODY, _colour(line.state or "") if line.lacks_proof else _INK, bold=True)]
+        within += [_TimeBar(line.time, guest_lines.COLUMNS["Back within"])] if line.time else []
+        loss = [_text(line.loss.in_short, _BODY), *_small(line.loss.limit)] if line.loss else ""
+        rows.append([_text(line.name, _BODY), within, _text(line.allowed, _BODY), loss, _text(line.saw, _NOTE)])
+    yield platypus.Spacer(0, 8)
+    yield _grid(rows, list(guest_lines.COLUMNS.values()), 3, _RULED)
+    if any(line.time for line in lines):
+        yield _text(KEY, _SIZE, _SOFT, spaceBefore=2)
 
 
 def _failover(summary: Summary) -> Iterator[Any]:
@@ -169,42 +198,50 @@ def _failover(summary: Summary) -> Iterator[Any]:
         yield from _small(summary.timeline.note)
 
 
-def _measured(summary: Summary) -> Iterator[Any]:
-    """Yield the table of each classic test's name, result and figure, and a note on those that were left out."""
+def _tested(first: SignedPage) -> Iterator[Any]:
+    """Yield each classic test's name, result and figure, and what the tests have covered."""
     rows = []
-    for row in summary.results:
+    for row in first.results:
         figure = [_text(row.figure, _BODY), *_small(row.note)]
         rows.append([_text(row.name, _BODY), _text(row.word, _BODY, _colour(row.word), bold=True), figure])
+    spans = []
+    for fact in first.scope:
+        spans.append(("SPAN", (1, len(rows)), (2, len(rows))))
+        rows.append([_text(fact.heading, _BODY), [_text(fact.value, _BODY), *_small(fact.note)], ""])
     if rows:
-        yield _heading("What was measured")
-        yield _grid(rows, (28, 17, 55), 1.5, _RULED)
-    yield from _small(summary.left_out)
+        yield _heading(TESTED)
+        yield _grid(rows, (30, 17, 53), 1.5, _RULED, *spans)
+    if first.left_out:
+        yield _text(first.left_out, _SIZE, _SOFT, spaceBefore=2)
 
 
-def _scope(summary: Summary) -> Iterator[Any]:
-    rows = []
-    for fact in summary.scope:
-        rows.append([_text(fact.heading, _BODY), [_text(fact.value, _BODY, bold=True), *_small(fact.note)]])
-    if rows:
-        yield _heading(COVERS)
-        yield _grid(rows, (28, 72), 1.5, _RULED)
+def _bullets(title: str, texts: Sequence[str]) -> Iterator[Any]:
+    if texts:
+        yield _heading(title)
+    yield from (_text(text, _BODY, bulletText="•", bulletFontSize=_BODY, leftIndent=9) for text in texts)
 
 
-def _next(summary: Summary) -> Iterator[Any]:
-    for number, step in enumerate(summary.steps, start=1):
-        bullet, indent = (f"{number}.", 14) if summary.steps[1:] else (None, 0)
-        yield _text(step.text, _BODY, bulletText=bullet, bulletFontSize=_BODY, leftIndent=indent, spaceBefore=1)
-        yield from (_text(command, _BODY, bold=True, leftIndent=26, spaceBefore=1) for command in step.commands)
+class _TimeBar(platypus.Flowable):  # type: ignore[misc]
+    """The parts of a guest's time with a tick at its RTO, in a column with that share of the page."""
 
+    def __init__(self, time: GuestTime, percent: int) -> None:
+        super().__init__()
+        self._time = time
+        self.width = _WIDTH * percent / 100 - 12
+        self.height = 8
 
-def _notes(summary: Summary) -> Iterator[Any]:
-    if summary.notes:
-        yield _heading(BEFORE_YOU_SIGN)
-        yield from _bullets(summary.notes)
-
-
-def _bullets(texts: Sequence[str]) -> list[Any]:
-    return [_text(text, _BODY, bulletText="•", bulletFontSize=_BODY, leftIndent=9) for text in texts]
+    def draw(self) -> None:
+        canvas = self.canv
+        canvas.setFillColor("#eef1f4")
+        canvas.rect(0, 1.5, self.width, 4.5, stroke=False, fill=True)
+        canvas.setStrokeColor("#ffffff")
+        canvas.setLineWidth(0.5)
+        for begin, width, part in self._time.stretches():
+            canvas.setFillColor(TIME_PAINTS[part.is_measured])
+            canvas.rect(begin * self.width, 1.5, width * self.width, 4.5, fill=True)
+        if self._time.rto_at is not None:
+            canvas.setFillColor(_INK)
+            canvas.rect(self._time.rto_at * self.width, 0, 1.2, 7.5, stroke=False, fill=True)
 
 
 class _Failover(platypus.Flowable):  # type: ignore[misc]
@@ -255,10 +292,10 @@ def _small(text: str) -> list[Any]:
 
 
 def _heading(title: str) -> Any:
-    return _text(title, 10, bold=True, spaceBefore=9, spaceAfter=2)
+    return _text(title, 10, bold=True, spaceBefore=12, spaceAfter=3)
 
 
-def _table(table: RecordTable, rows: Sequence[Sequence[str]], size: float, padding: float) -> Any:
+def _table(table: RecordTable, rows: Sequence[Row], size: float, padding: float) -> Any:
     heads = [_text(column, size - 0.5, _SOFT, bold=True) for column in table.columns]
     body = [_cells(table, row, size) for row in rows]
     has_heads = table.columns != FACTS or not body
@@ -267,7 +304,7 @@ def _table(table: RecordTable, rows: Sequence[Sequence[str]], size: float, paddi
     return grid
 
 
-def _cells(table: RecordTable, row: Sequence[str], size: float) -> list[Any]:
+def _cells(table: RecordTable, row: Row, size: float) -> list[Any]:
     """Return a row's cells: the first line of each in full size, and the rest small. Long lines are cut."""
     cells = []
     for text, (column, percent) in zip(row, table.columns.items(), strict=True):
@@ -277,7 +314,10 @@ def _cells(table: RecordTable, row: Sequence[str], size: float) -> list[Any]:
             most_characters = percent * (30 if holds_a_list else 6)
             first, *rest = (words.short(line, most_characters) for line in (first, *rest))
         head = _text(first, size, _colour(first), bold=True) if column == RESULT else _text(first, size)
-        cells.append([head, *(_text(line, size - 1, _SOFT) for line in rest)])
+        time = row.guest.time if row.guest and column == come_back.TIME else None
+        bar = [_TimeBar(time, percent)] if time else []
+        lines = text.splitlines()[1:] if time else rest
+        cells.append([head, *bar, *(_text(line, size - 1, _SOFT) for line in lines)])
     return cells
 
 
@@ -301,9 +341,19 @@ def _text(text: str, size: float, colour: str = _INK, *, bold: bool = False, **s
 @cache
 def _markup(char: str) -> str:
     """Return ReportLab's markup of a character: in Vera, else in the system's DejaVu, else as its number."""
-    if char.isspace() or ord(char) in pdfmetrics.getFont(_FONT).face.charToGlyph:
+    if _is_in_vera(char):
         return escape(char, quote=False)
-    return f'<font name="DejaVu">{char}</font>' if ord(char) in _dejavu() else f"[U+{ord(char):04X}]"
+    return f'<font name="DejaVu">{char}</font>' if _has_glyph(char) else f"[U+{ord(char):04X}]"
+
+
+def _is_in_vera(char: str) -> bool:
+    return char.isspace() or ord(char) in pdfmetrics.getFont(_FONT).face.charToGlyph
+
+
+def _has_glyph(char: str) -> bool:
+    if unicodedata.bidirectional(char) in _RIGHT_TO_LEFT:
+        return False
+    return _is_in_vera(char) or ord(char) in _dejavu()
 
 
 @cache

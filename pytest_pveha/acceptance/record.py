@@ -64,6 +64,7 @@ def combine(status: Status) -> Record:
         completeness=completeness(status),
         answer=owners_answer(status),
         rtos={} if model.standby else site.rtos,
+        rpos={} if model.standby else site.rpos,
         test_guests=any(result.on_test_guests for result in site.fresh),
         classic=[] if model.standby else [_classic(status, result) for result in site.classics],
         undescribed=site.undescribed,
@@ -224,7 +225,9 @@ def _classic(status: Status, result: ClassicResult) -> stored_record.ClassicRow:
     if source is None:
         return stored_record.ClassicRow(**row, test_guests=False, checked="")
     checked = " ".join(source.test.content_checks[:1])
-    shown_row = stored_record.ClassicRow(**row, test_guests=source.on_test_guests, checked=checked, **stamp(source.run))
+    shown_row = stored_record.ClassicRow(
+        **row, test=source.id, test_guests=source.on_test_guests, checked=checked, **stamp(source.run)
+    )
     return _with_backups(status.evidence, shown_row, result) if judged.classic.id == "restore" else shown_row
 
 

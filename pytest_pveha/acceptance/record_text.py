@@ -1,5 +1,6 @@
 """Puts the record into words, once for the terminal, the page and the PDF."""
 
+import itertools
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, fields, is_dataclass, replace
@@ -8,8 +9,10 @@ from typing import Any, Final
 
 from pytest_pveha.acceptance import standby, untested
 from pytest_pveha.acceptance.comparison import table_rows
-from pytest_pveha.acceptance.page_one import grantor, limit, page_one, slower_restore, word
-from pytest_pveha.acceptance.signed_page import fit_on_page_one, signed_page
+from pytest_pveha.acceptance.guest_lines import WITHOUT_HA
+from pytest_pveha.acceptance.page_one import AS_MASTER, grantor, limit, page_one, slower_restore, word
+from pytest_pveha.acceptance.record_tables import InRun, Links, RecordTable, Row
+from pytest_pveha.acceptance.signed_page import MOST_LIMITS, SignedPage, all_limits, needs_steps, signed_page
 from pytest_pveha.acceptance.stored_ids_and_settings import same_id
 from pytest_pveha.acceptance.stored_record import (
     ClassicRow,
@@ -23,10 +26,13 @@ from pytest_pveha.acceptance.stored_record import (
     WarningRow,
 )
 from pytest_pveha.judge import display_names
+from pytest_pveha.judge.classic import POWER_CUT
 from pytest_pveha.judge.stored_verdict import Stall
 from pytest_pveha.logbook.evidence.manifest import MANIFEST, RECORD, SOURCES
+from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.history.software import PACKAGE, PROXMOX
-from pytest_pveha.results.report import badges, come_back, result_texts, stalls
+from pytest_pveha.results.report import badges, come_back, guest_time, places, result_texts, stalls
+from pytest_pveha.results.report.causes import names_on_cluster
 from pytest_pveha.results.report.html import CHECK_SIGNATURE, VERIFY
 from pytest_pveha.results.report.summary import Summary
 from pytest_pveha.terms import durations, grouping, words
@@ -39,13 +45,12 @@ from pytest_pveha.terms.verdicts import Outcome, is_test
 RESULT: Final = "Result"
 """The heading of columns with the word for a result."""
 SIMULATED: Final = "SIMULATED: this record is about a simulated cluster, and proves nothing about a real cluster."
-BEFORE_YOU_SIGN: Final = "Before you sign"
 STILL_NEEDED: Final = "What has no proof"
-WITHOUT_HA: Final = "Guests without HA"
+WARNINGS: Final = "Warnings"
 NODE_TIMES: Final = "Each node's times"
 NOT_TESTED: Final = "What wasn't tested"
 WHO_ALLOWED: Final = "Who allowed the faults"
-ALL_STEPS: Final = "All next steps"
+ALL_STEPS: Final = "What to do next"
 SCENARIO_ROWS: Final = "Each scenario (an acceptance doesn't need all of them)"
 SINCE_THE_LAST: Final = "Since the last record"
 HOW_TO_CHECK: Final = "How to check this record"
@@ -60,23 +65,9 @@ _WRITTEN_BY_PEOPLE: Final = ("ticket", "tickets", "granted_by", "operator", "app
 _MOST_CHANGES: Final = 8
 _IN_A_ROW: Final = 12
 """The most guests without HA that share a row, which must fit on a page."""
-_OWN_ROWS = 3
-_SUBJECTS_IN_A_ROW = 100
-"""In the PDF, more warnings of one code than the first number share rows, each with up to so many subjects."""
-
-
-@dataclass(frozen=True, slots=True)
-class RecordTable:
-    """A list of the record. Further lines of a cell explain its first one."""
-
-    title: str
-    columns: Mapping[str, int]
-    """Heading → percent of the width."""
-    rows: Sequence[Sequence[str]]
-    background: bool = False
-    """Whether it is shortened before the others."""
-    whole: bool = False
-    """Whether the PDF has all its rows and words, however many pages that takes."""
+_OWN_LINES: Final = 3
+_SUBJECTS_IN_A_ROW: Final = 100
+"""In the PDF, more warnings with one remedy than the first number are named only by their subjects, so many a row."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,12 +76,7 @@ class AcceptanceDocument:
 
     summary: Summary
     """With all its steps, as the terminal shows it."""
-    first: Summary
-    """What page one keeps of that."""
-    attestation: str
-    """The sentence above the signatures."""
-    signers: Mapping[str, str]
-    """Role → name, which may be empty."""
+    first: SignedPage
     tables: Sequence[RecordTable]
 
 
@@ -98,10 +84,12 @@ def document(record: Record, *, grouped: bool) -> AcceptanceDocument:
     """Return the record in words. With ``grouped``, the targets of a test share a row where they fared alike."""
     record = _printable(record)
     summary = page_one(record)
+    names = {guest.id: guest.name for guest in record.completeness.of(Kind.GUEST) if guest.name != guest.id}
+    names |= {**names_on_cluster(record.forecasts), **record.guests}
     all_tables = (
         _since_the_last(record),
-        _basis(record),
-        *_guests(record),
+        _basis(summary, record),
+        *_guests(record, names),
         *_exceptions(record, grouped),
         _without_proof(record.completeness),
         *_tested(record, grouped),
@@ -109,22 +97,13 @@ def document(record: Record, *, grouped: bool) -> AcceptanceDocument:
         *_untested(record, grouped),
         *_background(record, grouped),
         _consents(record),
-        _about(record),
+        _about(summary, record),
         _how_to_check(record),
     )
-    names = {guest.id: guest.name for guest in record.completeness.of(Kind.GUEST) if guest.name != guest.id}
-    names |= {**come_back.names(record.forecasts), **record.guests}
-    tables = [_all_steps(summary.all_steps)]  # its commands need the guests' bare ids
+    tables = [_all_steps(summary.all_steps if needs_steps(summary, record) else ())]  # commands need the bare ids
     for table in all_tables:
-        rows = [[words.named(cell, names) for cell in row] for row in table.rows]
-        tables.append(replace(table, rows=rows))
-    return AcceptanceDocument(
-        summary=summary,
-        first=signed_page(summary, record),
-        attestation=record.completeness.attestation,
-        signers={"Tested by": record.operator or "", "For the cluster's owner": record.approver or ""},
-        tables=[table for table in tables if table.rows],
-    )
+        tables.append(replace(table, rows=[row.worded(words.named(cell, names) for cell in row) for row in table.rows]))
+    return AcceptanceDocument(summary, signed_page(summary, record, names), [table for table in tables if table.rows])
 
 
 def _printable(value: Any) -> Any:
@@ -148,28 +127,33 @@ def _printable_field(row: Any, name: str) -> Any:
 
 
 def _all_steps(steps: Sequence[NextStep]) -> RecordTable:
-    """Return a row for each step and each command, unless page one has them all."""
+    """Return a row for each step and each command. An exception is no step towards a proof, so it has no number."""
     rows = []
-    if not fit_on_page_one(steps):
-        for number, step in enumerate(steps, start=1):
-            rows += [[str(number), step.text], *(["", command] for command in step.commands)]
-    return RecordTable(ALL_STEPS, {"Step": 7, "What to do": 93}, rows, background=True, whole=True)
+    numbers = itertools.count(1)
+    for step in steps:
+        label = "Otherwise" if step.is_exception and rows else str(next(numbers))
+        rows += [Row([label, step.text]), *(Row(["", command], is_command=True) for command in step.commands)]
+    return RecordTable(ALL_STEPS, {"Step": 10, "What to do": 90}, rows, background=True, whole=True)
 
 
-def _basis(record: Record) -> RecordTable:
-    """Return what was measured for the time that page one promises."""
+def _basis(summary: Summary, record: Record) -> RecordTable:
+    """Return the sum of the time that page one promises, and all its limits."""
     answer = record.answer
     rows = []
     if answer is not None and answer.within is not None:
-        rows = [[durations.length(answer.within), answer.basis]]
-    return RecordTable("How the promised time is calculated", FACTS, rows, background=True, whole=True)
+        rows.append(Row([durations.length(answer.within), answer.basis]))
+    title = "How the promised time is calculated" if rows else "All limits"
+    limits = all_limits(summary, record)
+    if len(limits) > MOST_LIMITS:
+        rows += [Row(["Limit", text]) for text in limits]
+    return RecordTable(title, FACTS, rows, background=True, whole=True)
 
 
 def _scenarios(record: Record) -> RecordTable:
     rows = []
     for row in record.scenarios:
         remark = f"It holds until {row.until}." if row.until else row.why
-        rows.append([row.name, row.state, remark, _when(row) or row.day])
+        rows.append(_of_run([row.name, row.state, remark, _when(row) or row.day], row))
     columns = {"Scenario": 39, RESULT: 13, "Remark": 29, "Date and run": 19}
     return RecordTable(SCENARIO_ROWS, columns, rows, background=True, whole=True)
 
@@ -187,7 +171,7 @@ def _since_the_last(record: Record) -> RecordTable:
             ["Changed", _lines(*changes) or "no version, setting or state"],
             ["Proven since", _some(earlier.proven, 12) if earlier.proven else "nothing"],
         ]
-    return RecordTable(SINCE_THE_LAST, FACTS, [*rows, *table_rows(record)])
+    return RecordTable(SINCE_THE_LAST, FACTS, _plain([*rows, *table_rows(record)]))
 
 
 def _without_proof(progress: Completeness) -> RecordTable:
@@ -198,9 +182,8 @@ def _without_proof(progress: Completeness) -> RecordTable:
             state = "" if requirement.state is State.MISSING else f"{requirement.state.capitalize()}."
             why = words.joined(state, requirement.why) or "No run has proven it yet."
             names_by_reason.setdefault(why, []).append(requirement.name)
-    return RecordTable(
-        STILL_NEEDED, {"What": 27, "Why": 73}, [[_some(names, 12), why] for why, names in names_by_reason.items()]
-    )
+    rows = _plain([_some(names, 12), why] for why, names in names_by_reason.items())
+    return RecordTable(STILL_NEEDED, {"What": 27, "Why": 73}, rows)
 
 
 def _consents(record: Record) -> RecordTable:
@@ -210,27 +193,28 @@ def _consents(record: Record) -> RecordTable:
     for consent, runs in runs_by_consent.items():
         period = f"{_minute(consent.not_before)} to {_minute(consent.not_after)}" if consent.granted_by else ""
         window = _lines(period, f"only {consent.window}" if consent.window else "")
-        cells.append([grantor(consent), consent.ticket or "none", window, _when(*runs)])
+        cells.append(_of_run([grantor(consent), consent.ticket or "none", window, _when(*runs)], runs[0]))
     columns = {"Allowed by": 27, "Change ticket": 18, "Window (UTC)": 36, "Date and run": 19}
-    return RecordTable(WHO_ALLOWED, columns, cells, background=True)
+    note = "These are real dates. The tests in a simulated run's report have those of the simulator's own clock."
+    return RecordTable(WHO_ALLOWED, columns, cells, background=True, note=note if record.simulated else "")
 
 
 def _minute(moment: str | None) -> str:
     return (moment or "")[:16].replace("T", " ")
 
 
-def _about(record: Record) -> RecordTable:
+def _about(summary: Summary, record: Record) -> RecordTable:
     """Return the table of the record's own facts: nodes, versions, and time of writing."""
     software = record.software
     versions = ", ".join(f"{part.removeprefix(PACKAGE)} {software[part]}" for part in _SOFTWARE if part in software)
     facts = {
         "Nodes": _some([node for node in record.nodes if node not in record.unseen_nodes], 32),
+        **{fact.label: fact.value for fact in summary.scope if fact.label == AS_MASTER},
         "Versions": f"{versions or 'unknown'} (read on {record.software_read[:10]})",
         "Stored verdict": record.verdict,
         "Written": f"{words.moment(record.at)}, by pytest-pveha {record.pveha} ({record.build})",
     }
-    cells = [list(row) for row in facts.items()]
-    return RecordTable("About this record", FACTS, cells, background=True)
+    return RecordTable("About this record", FACTS, _plain(facts.items()), background=True)
 
 
 def _how_to_check(record: Record) -> RecordTable:
@@ -251,7 +235,7 @@ def _how_to_check(record: Record) -> RecordTable:
         *(["With pytest-pveha", command] for command in with_our_tool),
         *(["With stock tools", command] for command in by_hand),
     ]
-    return RecordTable(HOW_TO_CHECK, FACTS, rows, background=True, whole=True)
+    return RecordTable(HOW_TO_CHECK, FACTS, _plain(rows), background=True, whole=True)
 
 
 def _exceptions(record: Record, grouped: bool) -> Iterator[RecordTable]:
@@ -261,12 +245,12 @@ def _exceptions(record: Record, grouped: bool) -> Iterator[RecordTable]:
     yield RecordTable(
         "Missing or unusable runs",
         {"Run": 27, "Why": 54, "Its verdict": 19},
-        [[row.name, row.why, row.verdict or "unknown"] for row in record.unusable],
+        _plain([row.name, row.why, row.verdict or "unknown"] for row in record.unusable),
     )
     yield RecordTable(
         "Incidents",
         {"When (UTC)": 17, "What happened": 38, "RTO missed by": 20, "Analysis": 25},
-        [_incident(row) for row in sorted(record.incidents, key=lambda row: not row.is_unplanned)],
+        _plain(map(_incident, sorted(record.incidents, key=lambda row: not row.is_unplanned))),
     )
 
 
@@ -275,14 +259,14 @@ def _failures(record: Record, grouped: bool) -> Iterator[RecordTable]:
     yield RecordTable(
         "What speaks against the cluster now",
         {"Finding": 55, "Remedy": 45},
-        [[_lines(words.capital(found.headline), found.details), found.remedy] for found in record.objections],
+        _plain([_lines(words.capital(found.headline), found.details), found.remedy] for found in record.objections),
     )
     not_accepted = [row for row in record.results if row.verdict is not Outcome.ACCEPTED]
     yield RecordTable(
         "What went wrong",
         {"Test": 27, RESULT: 12, "Why": 42, "Date and run": 19},
         [
-            [_tests(record, rows), _result(rows[0]), _lines(rows[0].reason, rows[0].remark), _when(*rows)]
+            _of_tests([_tests(record, rows), _result(rows[0]), _lines(rows[0].reason, rows[0].remark)], rows)
             for rows in _groups(not_accepted, grouped, lambda row: (row.verdict, row.code, row.remark))
         ],
     )
@@ -290,7 +274,7 @@ def _failures(record: Record, grouped: bool) -> Iterator[RecordTable]:
         "Earlier rejections",
         {"Test": 27, "Why": 33, "Since then": 21, "Date and run": 19},
         [
-            [_tests(record, rows), rows[0].reason, rows[0].since, _when(*rows)]
+            _of_tests([_tests(record, rows), rows[0].reason, rows[0].since], rows, counts=False)
             for rows in _groups(record.earlier_rejections, grouped, lambda row: (row.code, row.since))
         ],
     )
@@ -301,18 +285,21 @@ def _concessions(record: Record) -> Iterator[RecordTable]:
     yield RecordTable(
         "Relaxed objectives",
         {"Objective": 51, "Old value": 15, "New value": 15, "Since": 19},
-        [[row.objective, limit(row.old, row.unit), limit(row.new, row.unit), _since(row)] for row in record.relaxed],
+        [
+            _of_run([row.objective, limit(row.old, row.unit), limit(row.new, row.unit), _since(row)], row)
+            for row in record.relaxed
+        ],
     )
     yield RecordTable(
         "Failures lowered to warnings",
         {"Finding": 27, "Reason": 54, "Since": 19},
-        [[_unless_ended(row.code, row.in_force), row.reason, _since(row)] for row in record.lowered],
+        [_of_run([_unless_ended(row.code, row.in_force), row.reason, _since(row)], row) for row in record.lowered],
     )
     yield RecordTable(
         "Waivers",
         {"Test": 27, "Reason": 36, "Owner": 18, "Until": 19},
         [
-            [_test(record, row.test), row.reason, row.owner, _unless_ended(row.expires, row.in_force)]
+            Row([_test(record, row.test), row.reason, row.owner, _unless_ended(row.expires, row.in_force)])
             for row in record.waivers
         ],
     )
@@ -325,7 +312,7 @@ def _tested(record: Record, grouped: bool) -> Iterator[RecordTable]:
         "The six classic tests", columns, [_classic(record, row) for row in record.classic], background=True
     )
     yield _node_times(record)
-    yield RecordTable(standby.TITLE, standby.COLUMNS, list(standby.rows(record)))
+    yield RecordTable(standby.TITLE, standby.COLUMNS, _plain(standby.rows(record)))
     passed = [row for row in record.results if row.verdict is Outcome.ACCEPTED]
     steps = [row for row in passed if not is_test(row.id) and word(row) == result_texts.PROVEN]
     cells = [*_passed(record, [row for row in passed if row not in steps], grouped), *_steps(steps)]
@@ -338,35 +325,43 @@ def _background(record: Record, grouped: bool) -> Iterator[RecordTable]:
     columns = {"Test": 42, "Lasted": 17, "Guests": 22, "Date and run": 19}
     yield RecordTable("Stalled writes on Ceph", columns, [_stall(row) for row in longest_first], background=True)
     cells = list(_warnings(record.warnings, grouped))
-    yield RecordTable("Warnings", {"Warning": 81, "Date and run": 19}, cells, background=True, whole=True)
-    cells = [[row.change, _when(row)] for row in record.reconfigured]
+    columns = {"No.": 5, "Warning": 42, "Remedy": 34, "Date and run": 19}
+    yield RecordTable(WARNINGS, columns, cells, background=True, whole=True)
+    cells = [_of_run([row.change, _when(row)], row) for row in record.reconfigured]
     yield RecordTable("Changes since a test", {"Change": 81, "After": 19}, cells, background=True)
     columns = {"Folder": 27, "Verdict": 36, "Signed": 12, "pytest-pveha": 25}
     yield RecordTable("Runs", columns, [_run(record, run) for run in reversed(record.runs)], background=True)
 
 
-def _warnings(warnings: Sequence[WarningRow], grouped: bool) -> Iterator[list[str]]:
-    """Yield a row for each warning. If ``grouped``, many of one code share a row that names all their subjects."""
-    # a warning without a subject stays alone, because only its text names it
-    by_code = grouping.grouped(warnings, lambda row: (row.code, "" if row.subject else row.headline))
-    for same_code in by_code.values():
-        size = _SUBJECTS_IN_A_ROW if grouped and len(same_code) > _OWN_ROWS else 1
-        for begin in range(0, len(same_code), size):
-            first, *others = same_code[begin : begin + size]
-            about = first.code if first.subject in first.headline else f"{first.code}, {first.subject}"
-            subjects = ", ".join(dict.fromkeys(row.subject for row in others))
-            similar = f"There is a similar one for {subjects}." if others else ""
-            yield [_lines(f"{words.as_sentence(first.headline)} ({about})", similar), _since(first)]
+def _warnings(warnings: Sequence[WarningRow], grouped: bool) -> Iterator[Row]:
+    """Yield a row for each remedy of each code. The codes are numbered."""
+    for number, (code, same_code) in enumerate(grouping.grouped(warnings, lambda row: row.code).items(), start=1):
+        label = str(number)
+        for remedy, alike in grouping.grouped(same_code, lambda row: row.remedy).items():
+            size = _SUBJECTS_IN_A_ROW if grouped else len(alike)
+            for part in itertools.batched(alike, size, strict=False):
+                cells = [label, _warned(part, grouped), words.as_sentence(remedy), _since(part[0])]
+                yield Row(cells, Links(cells={1: InRun(part[0].run, places.of_warning(code))}))
+                label = ""
 
 
-def _passed(record: Record, passed: list[ResultRow], grouped: bool) -> Iterator[list[str]]:
+def _warned(alike: Sequence[WarningRow], grouped: bool) -> str:
+    """Return the first headline with its code, and below it the others. If ``grouped``, many are only named."""
+    first, *others = alike
+    about = first.code if first.subject in first.headline else f"{first.code}, {first.subject}"
+    lines = [f"{words.as_sentence(first.headline)} ({about})"]
+    named = [row.subject for row in others if row.subject and grouped and len(alike) > _OWN_LINES]
+    for row in others:
+        if not (named and row.subject):
+            lines.append(words.as_sentence(row.headline) + ("" if row.subject in row.headline else f" ({row.subject})"))
+    return _lines(*lines, f"There is a similar one for {', '.join(dict.fromkeys(named))}." if named else "")
+
+
+def _passed(record: Record, passed: list[ResultRow], grouped: bool) -> Iterator[Row]:
     """Yield the rows of passed tests. Those with a fault come first."""
     for rows in sorted(_groups(passed, grouped, _remark), key=lambda rows: not rows[0].targets):
-        yield [
-            _tests(record, rows, _without_promise(rows[0])),
-            _lines(_result(rows[0]), _remark(rows[0])),
-            _when(*rows),
-        ]
+        title = _tests(record, rows, _without_promise(rows[0]))
+        yield _of_tests([title, _lines(_result(rows[0]), _remark(rows[0]))], rows)
 
 
 def _without_promise(row: ResultRow) -> str:
@@ -377,7 +372,7 @@ def _without_promise(row: ResultRow) -> str:
     return f"The test “{name}” found no failure."
 
 
-def _steps(passed: Sequence[ResultRow]) -> Iterator[list[str]]:
+def _steps(passed: Sequence[ResultRow]) -> Iterator[Row]:
     """Yield one row for all passed steps. A step for several nodes is named once."""
     nodes_by_step: dict[str, list[str]] = {}
     for row in passed:
@@ -385,7 +380,8 @@ def _steps(passed: Sequence[ResultRow]) -> Iterator[list[str]]:
     names = [display_names.name(f"{step}[{listed(nodes)}]") for step, nodes in nodes_by_step.items()]
     if names:
         newest_first = sorted(passed, key=lambda row: row.at or "", reverse=True)
-        yield [f"The steps around the tests passed: {'; '.join(names)}.", result_texts.PASSED, _when(*newest_first)]
+        text = f"The steps around the tests passed: {'; '.join(names)}."
+        yield _of_run([text, result_texts.PASSED, _when(*newest_first)], newest_first[0])
 
 
 def _untested(record: Record, grouped: bool) -> Iterator[RecordTable]:
@@ -394,15 +390,15 @@ def _untested(record: Record, grouped: bool) -> Iterator[RecordTable]:
     by_reason: dict[str, list[str]] = {}
     for test in stopped:
         by_reason.setdefault(test.reason.partition("; ")[0], []).append(display_names.with_target(test.id))
-    cells = [[_some(names, 8 if grouped else len(names)), reason] for reason, names in by_reason.items()]
+    cells = _plain([_some(names, 8 if grouped else len(names)), reason] for reason, names in by_reason.items())
     yield RecordTable("Selected tests that didn't run", {"Tests": 50, "Why": 50}, cells, background=True)
     have_all_passed = all(row.verdict is Outcome.ACCEPTED for row in record.results)
     title = NOT_TESTED if have_all_passed else f"{NOT_TESTED}, or didn't pass"
-    cells = list(untested.rows(record))
+    cells = _plain(untested.rows(record))
     yield RecordTable(title, {"Failure": 81, "For": 19}, cells, background=True, whole=True)
 
 
-def _classic(record: Record, row: ClassicRow) -> list[str]:
+def _classic(record: Record, row: ClassicRow) -> Row:
     """Return the cells of a classic test: name, result, objective, worst figure, and date.
 
     For a guest that waited for its node's reboot, the figure is its whole downtime (``felt``).
@@ -422,13 +418,8 @@ def _classic(record: Record, row: ClassicRow) -> list[str]:
         measured = _lines(measured, "with test guests")
     measured = _lines(measured, slower_restore(row), _oldest_backup(row))
     result = result_texts.for_a_test(result_texts.word_of_classic(row, record.completeness))
-    return [
-        row.name,
-        _lines(result, words.first_sentences(row.note or row.checked, 160)),
-        objective,
-        measured,
-        _when(row),
-    ]
+    cells = [row.name, _lines(result, words.first_sentences(row.note or row.checked, 160)), objective, measured]
+    return Row([*cells, _when(row)], Links(cells={0: InRun(row.run, places.of_test(row.test))}))
 
 
 def _oldest_backup(row: ClassicRow) -> str:
@@ -447,7 +438,13 @@ def _node_times(record: Record) -> RecordTable:
         proofs = [proof for proof in record.proofs if proof.kind is Kind.TEST and tested.node in proof.targets]
         times = [_time_in_test(test, proofs, tested.older_times) for test in _OF_NODES]
         stood_for = f"software by {' and '.join(tested.software_by)}" if tested.software_by else ""
-        rows.append([tested.node, _lines(states[tested.node], stood_for), *times, _when(tested)])
+        place = places.of_node(tested.node)
+        evidence = {0: InRun(tested.run, place)}
+        for column, test in enumerate(_OF_NODES, start=2):
+            if proof := next((proof for proof in (*proofs, *tested.older_times) if proof.requirement == test), None):
+                evidence[column] = InRun(proof.run, places.of_test(proof.test or ""))
+        cells = [tested.node, _lines(states[tested.node], stood_for), *times, _when(tested)]
+        rows.append(Row(cells, Links(place, evidence)))
     columns = {"Node": 13, RESULT: 14, **dict.fromkeys(_OF_NODES.values(), 18), "Date and run": 19}
     return RecordTable(NODE_TIMES, columns, rows, background=True)
 
@@ -475,18 +472,38 @@ def _time(proof: ProofRow) -> str:
     return _lines((whole_reboot or proof.claim).figure, *remarks)
 
 
-def _guests(record: Record) -> Iterator[RecordTable]:
+def _guests(record: Record, names: Mapping[str, str]) -> Iterator[RecordTable]:
     """Yield a row for each HA guest, and the names of the others. A standby has a table of its own."""
     if record.standby:
         return
-    under_ha = [forecast for forecast in record.forecasts if forecast.outlook.ha]
-    rows = come_back.rows(under_ha, record.completeness.requirements, record.rtos)
-    yield RecordTable(QUESTION, come_back.COLUMNS, rows, background=True, whole=True)
+    under_ha = {forecast.sid: forecast for forecast in record.forecasts if forecast.outlook.ha}
+    needs = record.completeness.requirements
+    rows = []
+    for guest in come_back.rows(list(under_ha.values()), needs, record.rtos, known=names, rpos=record.rpos):
+        boot = under_ha[guest.guest].boot if guest.guest in under_ha else None
+        links = Links(places.of_guest(guest.guest), named=_evidence_for(record, guest.guest, boot))
+        named = guest.named(names)
+        rows.append(Row([guest.guest, *named.cells[1:]], links, guest=named))
+    failovers = next((forecast.failovers for forecast in under_ha.values()), {})
+    note = words.joined(come_back.how(failovers), guest_time.KEY)
+    yield RecordTable(QUESTION, come_back.COLUMNS, rows, background=True, whole=True, note=note)
     others = [forecast.sid for forecast in record.forecasts if not forecast.outlook.ha]
-    cells = []
-    for first in range(0, len(others), _IN_A_ROW):
-        cells.append([", ".join(others[first : first + _IN_A_ROW]), "They stay down with their node."])
+    parts = itertools.batched(others, _IN_A_ROW, strict=False)
+    cells = _plain([", ".join(part), "They stay down with their node."] for part in parts)
     yield RecordTable(WITHOUT_HA, {"Guests": 73, "After a failure": 27}, cells, background=True, whole=True)
+
+
+def _evidence_for(record: Record, sid: str, boot: Timed | None) -> dict[str, InRun]:
+    """Return the places in the runs' reports that a guest's row rests on, by the words of their links."""
+    run = boot.run if boot else record.come_back and record.come_back.run
+    evidence = {f"This guest in the report of run {run}": InRun(run or None, places.of_guest(sid))}
+    for row in record.results:
+        if sid in row.targets:
+            evidence[f"Its test “{display_names.name(row.id)}” of {row.day}"] = InRun(row.run, places.of_test(row.id))
+    for classic in record.classic:
+        if classic.id == POWER_CUT.id and classic.test:
+            evidence["The slowest measured power cut"] = InRun(classic.run, places.of_test(classic.test))
+    return evidence
 
 
 def _incident(row: Incident) -> list[str]:
@@ -496,18 +513,35 @@ def _incident(row: Incident) -> list[str]:
     return [_minute(row.at), what, ", ".join(row.rto_missed), row.folder]
 
 
-def _run(record: Record, run: RunRow) -> list[str]:
+def _run(record: Record, run: RunRow) -> Row:
     signed = "no"
     if run.key:
         signed = "yes" if record.key in (None, run.key) else "another key"
     build = (run.build or "build unknown").partition(",")[0]
     qualifiers = run.verdict.removeprefix(words.word(run.verdict))
-    return [run.folder, badges.of_run(run.verdict).text + qualifiers, signed, f"{run.pveha}, {build}"]
+    cells = [run.folder, badges.of_run(run.verdict).text + qualifiers, signed, f"{run.pveha}, {build}"]
+    return Row(cells, Links(cells={0: InRun(run.run)}))
 
 
-def _stall(row: Stall) -> list[str]:
+def _stall(row: Stall) -> Row:
     cells = stalls.in_words(row)
-    return [cells.test, cells.lasted, cells.guests, _when(OfRun(run=row.run, at=row.at))]
+    run = OfRun(run=row.run, at=row.at)
+    return _of_run([cells.test, cells.lasted, cells.guests, _when(run)], run)
+
+
+def _plain(rows: Iterable[Iterable[str]]) -> list[Row]:
+    return [Row(cells) for cells in rows]
+
+
+def _of_run(cells: Sequence[str], row: OfRun) -> Row:
+    """Return a row whose last cell leads to its run's report."""
+    return Row(cells, Links(cells={len(cells) - 1: InRun(row.run)}))
+
+
+def _of_tests(cells: Sequence[str], rows: Sequence[ResultRow], *, counts: bool = True) -> Row:
+    """Return a dated row that leads to the newest of the tests. One that ``counts`` has that test's place."""
+    place = places.of_test(rows[0].id)
+    return Row([*cells, _when(*rows)], Links(place if counts else "", {0: InRun(rows[0].run, place)}))
 
 
 def _groups(rows: Sequence[ResultRow], grouped: bool, alike: Callable[[ResultRow], object]) -> list[list[ResultRow]]:

@@ -1,63 +1,137 @@
-"""What the page with the signatures keeps of a record's summary: each thing once, and every limit of the promise."""
+"""The page with the signatures, for a manager: each thing once, in plain words, and without a command."""
 
 import re
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Final
 
-from pytest_pveha.acceptance.page_one import how_to_sign
+from pytest_pveha.acceptance import page_one
+from pytest_pveha.acceptance.guest_lines import GuestLine, guest_lines
+from pytest_pveha.acceptance.record_tables import InRun
 from pytest_pveha.acceptance.stored_record import Record
-from pytest_pveha.results.report import result_texts
+from pytest_pveha.results.report import places, result_texts
+from pytest_pveha.results.report.scope import Fact
 from pytest_pveha.results.report.summary import Summary, how_complete, still_open
-from pytest_pveha.terms import words
-from pytest_pveha.terms.completeness import Kind, NextStep, State
-from pytest_pveha.terms.counts import counted
+from pytest_pveha.terms import durations, words
+from pytest_pveha.terms.completeness import Kind, State
 
-_MOST_STEPS: Final = 3
-_MOST_COMMANDS: Final = 4
-_CALCULATED: Final = "That is calculated from a measured failover and each guest's measured boot. It has these limits:"
-_NOT_TIMED: Final = "It excludes a file system's or database's own recovery after a crash, and services added later."
+MOST_LIMITS: Final = 3
+TESTED: Final = "What we tested"
+LIMITS: Final = "Limits"
+
+_CALCULATED: Final = (
+    "The times are calculated from HA's timers, a measured failover and each guest's measured boot. They exclude a "
+    "file system's or database's own recovery after a crash, and services added later."
+)
+_ON_SCHEDULE: Final = "The figure for lost data holds while replication keeps its schedule and its speed."
 _WORST: Final = "Each figure is the worst of its test."
 _NO_PROMISE: Final = "This record promises no time for any guest until that is repaired."
 
 
-def signed_page(summary: Summary, record: Record) -> Summary:
-    """Return the summary without what it says twice, and without what the tables behind it have."""
+@dataclass(frozen=True, slots=True)
+class SignedPage:
+    """Its parts from top to bottom, below the summary's subject, facts and title."""
+
+    lead: str
+    """The one sentence that answers the question, and what the owner allows."""
+    data: str
+    """What a failover loses, and how old the restored backups were."""
+    status: str
+    """Why the verdict is what it is, unless the lead says that."""
+    has_steps: bool
+    guests: Sequence[GuestLine]
+    results: Sequence[result_texts.ResultRow]
+    evidence: Mapping[str, InRun]
+    """A result's name → the test that has its figure."""
+    left_out: str
+    scope: Sequence[Fact]
+    limits: Sequence[str]
+    notes_title: str
+    notes: Sequence[str]
+    attestation: str
+    signers: Mapping[str, str]
+    """Role → name, which may be empty. An incomplete record has none."""
+
+
+def signed_page(summary: Summary, record: Record, names: Mapping[str, str]) -> SignedPage:
     progress = record.completeness
-    # the lists of tests, nodes and guests name their own open requirements
-    others = replace(progress, requirements=tuple(progress.of(Kind.OTHER)))
-    page = replace(
-        summary,
-        results=tuple(map(_test, summary.results)),
-        causes=(),
-        steps=_first_steps(summary.all_steps),
+    answer = summary.answer
+    guests = guest_lines(record, names)
+    can_be_signed = progress.is_complete or any(needed.state is State.FAILED for needed in progress.requirements)
+    notes = page_one.notes(record, names, with_guests=not guests)
+    if progress.is_complete and page_one.how_to_sign(record) != page_one.SIGN:
+        notes.append(page_one.how_to_sign(record))
+    signers = {"Tested by": record.operator or "", "For the cluster's owner": record.approver or ""}
+    return SignedPage(
+        lead=answer.lead if answer else "",
+        data=words.joined(answer.lost_data, _backups(record)) if answer and answer.within is not None else "",
+        status=_status(summary, record),
+        has_steps=needs_steps(summary, record),
+        guests=guests,
+        results=list(map(_test, summary.results)),
+        evidence={row.name: InRun(row.run, places.of_test(row.test) if row.test else "") for row in record.classic},
         left_out=words.joined(_WORST if any(row.measured for row in summary.results) else "", summary.left_out),
-        acceptance=still_open(others),
+        scope=_scope(summary, has_guests=bool(guests)),
+        limits=_first_limits(all_limits(summary, record)),
+        notes_title=page_one.BEFORE_YOU_SIGN if can_be_signed else "Also worth knowing",
+        notes=notes,
+        attestation=progress.attestation,
+        signers=signers if can_be_signed else {},
     )
-    if progress.is_complete and not summary.causes:  # the attestation says when to repeat the tests
-        page = replace(page, steps=(NextStep(how_to_sign(record), ()),))
+
+
+def needs_steps(summary: Summary, record: Record) -> bool:
+    """Return whether anything is left to do but to sign."""
+    return bool(summary.causes or (summary.steps and not record.completeness.is_complete))
+
+
+def _status(summary: Summary, record: Record) -> str:
+    progress = record.completeness
     answer = summary.answer
     if answer is None:
-        return page
-    page = replace(page, answer=replace(answer, limits=""), limits=_sentences(answer.limits))
-    if answer.within is not None:
-        # the limits name the nodes and guests without a proof
-        scope = [fact if fact.is_about_production else fact._replace(note="") for fact in summary.scope]
-        return replace(
-            page,
-            answer=replace(answer, basis=_CALCULATED, limits=""),
-            limits=(*page.limits, _NOT_TIMED),
-            sentence=summary.sentence if summary.causes else how_complete(progress),
-            scope=tuple(scope),
-        )
+        return summary.explanation
+    if answer.within is not None and not summary.causes:
+        return how_complete(progress) if progress.is_complete and progress.open else still_open(progress)
     if not summary.causes and any(guest.state is State.FAILED for guest in progress.of(Kind.GUEST)):
-        # the headline names these guests, and the steps say why
-        return replace(page, answer=replace(answer, basis="", limits=""), sentence=_NO_PROMISE)
-    return page
+        return _NO_PROMISE  # the lead names these guests, and their lines say why
+    return words.joined(answer.basis if answer.within is None else "", summary.explanation)
 
 
-def _sentences(text: str) -> tuple[str, ...]:
-    return tuple(re.split(r"(?<=\.) ", text)) if text else ()
+def _backups(record: Record) -> str:
+    """Return the sentence about the age of the backups that were restored."""
+    for row in record.classic:
+        if row.oldest_backup is not None and row.oldest_backup.high is not None:
+            return f"The backups that we restored were up to {durations.age(row.oldest_backup.high)} old."
+    return ""
+
+
+def _scope(summary: Summary, *, has_guests: bool) -> list[Fact]:
+    """Return the facts that the table of guests and the limits don't have."""
+    facts = [fact for fact in summary.scope if fact.label != page_one.AS_MASTER]
+    if not has_guests:
+        return facts
+    others = [fact for fact in facts if not fact.is_about_guests]
+    return [fact if fact.is_about_production else fact._replace(note="") for fact in others]
+
+
+def all_limits(summary: Summary, record: Record) -> list[str]:
+    """Return every limit of the answer that the table of guests doesn't show."""
+    answer = summary.answer
+    if answer is None:
+        return []
+    if answer.within is not None:
+        has_replicas = any(guest.outlook.loses for guest in record.forecasts)
+        return [_CALCULATED, *answer.conditions, *([_ON_SCHEDULE] if has_replicas else [])]
+    if record.completeness.of(Kind.GUEST) and not record.outcome.is_failure:
+        return []
+    return re.split(r"(?<=\.) ", answer.limits) if answer.limits else []
+
+
+def _first_limits(limits: Sequence[str]) -> Sequence[str]:
+    if len(limits) <= MOST_LIMITS:
+        return limits
+    further = len(limits) - MOST_LIMITS + 1
+    return [*limits[: MOST_LIMITS - 1], f"{further} more limits apply, which page two lists."]
 
 
 def _test(row: result_texts.ResultRow) -> result_texts.ResultRow:
@@ -65,14 +139,3 @@ def _test(row: result_texts.ResultRow) -> result_texts.ResultRow:
     if row.word == result_texts.PROVEN:
         row = replace(row, objective="", claim=None)
     return replace(row, word=result_texts.for_a_test(row.word))
-
-
-def fit_on_page_one(steps: Sequence[NextStep]) -> bool:
-    return len(steps) <= _MOST_STEPS and all(len(step.commands) <= _MOST_COMMANDS for step in steps)
-
-
-def _first_steps(steps: Sequence[NextStep]) -> tuple[NextStep, ...]:
-    if fit_on_page_one(steps):
-        return tuple(steps)
-    first = [replace(step, commands=step.commands[:_MOST_COMMANDS]) for step in steps[:_MOST_STEPS]]
-    return *first, NextStep(f"Page two has the whole list: {counted(len(steps), 'step')} with all commands.", ())

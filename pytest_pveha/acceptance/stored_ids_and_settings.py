@@ -8,11 +8,10 @@ from typing import Any, Final, NamedTuple
 from pytest_pveha.judge.records import text
 from pytest_pveha.logbook import kinds
 from pytest_pveha.logbook.json_models import Shape, model
-from pytest_pveha.results.history import plain
 from pytest_pveha.terms.configuration import UNKNOWN, Topic
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.ha_defaults import without_defaults
-from pytest_pveha.terms.pytest_ids import PACKAGE
+from pytest_pveha.terms.pytest_ids import PACKAGE, plain
 from pytest_pveha.terms.requests import NODE, OPTION, POOL
 
 Json = Mapping[str, Any]

@@ -71,6 +71,8 @@ class ClassicRow(ClassicTest, OfRun):
     test_guests: bool
     checked: str
     """What was checked in the restored copy."""
+    test: str = ""
+    """The id of the test that has its figure."""
     oldest_backup: Claim | None = None
     """Of the restores that count."""
     slower_before: Claim | None = None
@@ -316,6 +318,7 @@ class WarningRow(OfRun):
     code: str
     headline: str
     subject: str = ""
+    remedy: str = ""
 
 
 @dataclass(frozen=True)
@@ -436,6 +439,8 @@ class Record:
     answer: Answer | None
     rtos: Mapping[str, float]
     """Each HA guest's RTO in the present inventory."""
+    rpos: Mapping[str, float]
+    """Likewise its RPO, if it has one."""
     test_guests: bool
     classic: Sequence[ClassicRow]
     undescribed: Mapping[str, str]

@@ -38,7 +38,7 @@ def _newest(results: Iterable[Result]) -> list[WarningRow]:
         for finding in result.findings:
             if finding.counts:
                 continue
-            warning = WarningRow(finding.code, finding.headline, finding.subject, **stamp(result.run))
+            warning = WarningRow(finding.code, finding.headline, finding.subject, finding.remedy, **stamp(result.run))
             of_this_run = [other for other in by_topic.get(_topic(warning), ()) if other.run == warning.run]
             by_topic[_topic(warning)] = list(dict.fromkeys([*of_this_run, warning]))
     return [warning for same_topic in by_topic.values() for warning in same_topic]
@@ -51,4 +51,4 @@ def _of_today(site: Evidence) -> Iterator[WarningRow]:
     for check in site.checks:
         for finding in site.inventory.levels.of(check.findings):
             if check.id not in questioned and finding not in objections:
-                yield WarningRow(finding.code, finding.headline, finding.subject)
+                yield WarningRow(finding.code, finding.headline, finding.subject, finding.remedy)

@@ -19,7 +19,6 @@ from pytest_pveha.hooks.schedule import Schedule
 from pytest_pveha.hooks.selection_notices import all_mistakes, files_left_out, own_tests_left_out, why_no_test_is_left
 from pytest_pveha.hooks.site_look import SiteLook
 from pytest_pveha.hooks.unsafe_plugins import ONE_BY_ONE
-from pytest_pveha.results.history import plain
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.planning.selection_to_assignment import Collected, assignment_of
 from pytest_pveha.run.planning.targets import Targets, targets_asked
@@ -38,7 +37,7 @@ from pytest_pveha.run.selection.waivers import deleted_tests, refusal, without_t
 from pytest_pveha.scenario.footprint import PARAMETRISED
 from pytest_pveha.scenario.target_needs import backup
 from pytest_pveha.terms import left_out as why
-from pytest_pveha.terms.pytest_ids import file_of, without_target
+from pytest_pveha.terms.pytest_ids import file_of, plain, without_target
 
 
 def suite_tests(items: Sequence[pytest.Item]) -> list[SuiteTest]:

@@ -30,7 +30,13 @@ _NAMED_AS_A_CLASSIC: Final = {
     "test_failback": scenarios.FAILBACK,
 }
 """For the wording alone, because waivers and reasons name a test only by its id."""
-_ROLES: Final = {"crm-master": "CRM master", r"others?-1\b": "", r"others?-\d+": "another node", r"^all(-\d+)?$": ""}
+_ROLES: Final = {
+    "crm-master": "CRM master",
+    r"others?-1\b": "",
+    r"others?-\d+": "another node",
+    r"^all(-\d+)?$": "",
+    r"\bNOTSET\b": "",  # pytest's word for a test that has no target at all
+}
 
 
 def name(entry: str) -> str:

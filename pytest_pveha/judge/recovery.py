@@ -399,6 +399,7 @@ class GuestRecovery:
             lowest_id=outlook.lowest_id,
             rejoins_after=outlook.rejoins_after,
             fails_back_to=outlook.fails_back_to,
+            loses=outlook.loses,
         )
 
     @classmethod
@@ -429,6 +430,7 @@ class GuestRecovery:
             lowest_id=row.lowest_id,
             rejoins_after=row.rejoins_after,
             fails_back_to=row.fails_back_to,
+            loses=row.loses,
         )
         recovery = cls(row.guest, outlook, failovers, row.boot, row.shown, row.doubt, bool(row.came_back_lacking))
         # older rows have their waits only in the total

@@ -83,7 +83,8 @@ class GuestComeBack(Shape):
     lowest_id: Omitted[str | None] = None
     rejoins_after: Omitted[float] = 0.0
     fails_back_to: Omitted[str] = ""
-    """These eleven are as in ``GuestOutlook``."""
+    loses: Omitted[float | None] = None
+    """These twelve are as in ``GuestOutlook``."""
 
 
 @model

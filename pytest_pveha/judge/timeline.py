@@ -1,7 +1,7 @@
 """The data of the report's charts: each test's probes and expectations, in seconds since its fault."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import zip_longest
 
 from pytest_pveha.judge.lines_to_records import gather
@@ -70,11 +70,14 @@ class TestTimeline:
     observed: Mapping[str, str] = field(default_factory=dict)
     """Guest or service → the most that its probes saw: ``process``, ``port`` or ``application``."""
     rebuild: RebuildTimeline | None = None
+    began: str = ""
+    """The moment of its first line, in UTC."""
 
 
 def timelines(lines: Sequence[Line]) -> list[TestTimeline]:
     """Return the timeline of every test in the order of the run. Never raises, whatever the lines contain."""
-    return [_timeline(test) for test in gather(lines).tests.values()]
+    began = {line.test: line.utc for line in reversed(lines)}
+    return [replace(_timeline(test), began=began.get(test.id, "")) for test in gather(lines).tests.values()]
 
 
 def _timeline(test: TestFacts) -> TestTimeline:

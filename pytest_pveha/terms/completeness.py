@@ -66,6 +66,11 @@ class NextStep:
         """Whether it has a command of this tool. A repair has none."""
         return any(command.startswith("pveha ") for command in self.commands)
 
+    @property
+    def is_exception(self) -> bool:
+        """Whether it accepts something without proof."""
+        return self.is_ours and any("--accept" in command.split() for command in self.commands)
+
 
 @dataclass(frozen=True, slots=True)
 class Completeness:

@@ -1,5 +1,6 @@
 """Durations as people read them."""
 
+import math
 from datetime import datetime
 
 LONG = 120.0
@@ -46,6 +47,13 @@ def duration(value: float) -> str:
 def limit(value: float) -> str:
     """Return an objective's duration: ``60 s``, ``10.9 s``, ``5 min``."""
     return duration(value).replace(".0 s", " s")
+
+
+def age(value: float) -> str:
+    """Return an age in one unit, rounded up: ``41 min``, ``15 h``, ``3 days``."""
+    if value > 2 * 86400:
+        return f"{math.ceil(value / 86400)} days"
+    return f"{math.ceil(value / 3600)} h" if value > 2 * 3600 else f"{math.ceil(value / 60)} min"
 
 
 def is_wide(low: float, high: float) -> bool:

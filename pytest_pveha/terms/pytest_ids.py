@@ -3,8 +3,17 @@
 A target may contain ``::`` and brackets, as an IPv6 address does.
 """
 
+import re
+
 PACKAGE = "pytest_pveha/"
 """The ids of installed suites begin with it, and those of a clone don't."""
+
+_STEP = re.compile(r"(?:-|(?<=\[))step-\d+(?=\]$)")
+
+
+def plain(test_id: str) -> str:
+    """Return a test's id without the step number of a campaign."""
+    return _STEP.sub("", test_id).removesuffix("[]")
 
 
 def file_of(test_id: str) -> str:

@@ -56,7 +56,7 @@ class _Record:
 def check(folder: Path, *, has_looked: bool) -> Iterator[Violation]:
     """Judge the record in that folder. If it ``has_looked`` at the site, today's checks replace the gate's warnings."""
     record = _Record(folder)
-    for rule in (_counts, _boots, _chart, _worst_figures, _harm):
+    for rule in (_counts, _sums, _guests, _chart, _worst_figures, _harm):
         yield from (Violation("untrue-answer", text) for text in rule(record))
     if not record.stored["relaxed"]:  # otherwise the record judges its runs by other limits than they did
         tests = [test for test in record.counted_tests() if not (has_looked and test["id"] == "gate")]
@@ -88,28 +88,46 @@ def _counts(record: _Record) -> Iterator[str]:
         yield f"The classic tests are {sorted(states)}, and page one says: {said[0]}"
 
 
-def _boots(record: _Record) -> Iterator[str]:
-    """The longest failover and boot cover all that was measured, and "each guest" leaves none out."""
-    basis = _plain(record.table("How the promised time is calculated")) or record.text
-    if said := re.search(rf"until HA restarted a (?:test )?guest \(up to {_TIME}\)", basis):
-        failovers = (record.stored["come_back"] or {}).get("failovers", {})
-        longest = max((timed["high"] for timed in failovers.values()), default=0)
-        if seconds_of(said[1]) < longest:
-            yield f"A failover took {longest} s, and page one says: {said[0]}"
-    said = re.search(rf"\) and (the boot of [^(]*|each guest's boot )\(up to {_TIME}(?:, for (.*?))?\)\.", basis)
-    if not said:
+def _sums(record: _Record) -> Iterator[str]:
+    """The terms on the page add up to each guest's time, and the measured failovers cover all that was measured."""
+    come_back = record.stored["come_back"] or {}
+    for guest in come_back.get("guests", ()):
+        card = record.rest.partition(f'id="guest-{guest["guest"].replace(":", "-")}"')[2].partition("</details>")[0]
+        if times := [seconds_of(time) for time in re.findall('<td class="n">([^<]*)', card)]:
+            *terms, total = times
+            if not sum(terms) == total == guest["expected"][1]:
+                yield f"{guest['guest']} may take {guest['expected'][1]} s, and the page adds {terms} up to {total}."
+    basis = _plain(record.table("How the promised time is calculated"))
+    named = re.findall(rf"\({_TIME}, (?:measured|calculated)\)", basis)
+    if named and sum(map(seconds_of, named)) != record.stored["answer"]["within"]:
+        yield f"The record promises {record.stored['answer']['within']} s, and its terms are {named}."
+    if said := re.findall(rf"A failover (?:of the CRM master )?took (?:{_TIME}to )?{_TIME}", record.rest):
+        longest = max(timed["high"] for timed in come_back["failovers"].values())
+        if max(seconds_of(high) for _, high in said) < longest:
+            yield f"A failover took {longest} s, and the page says: {said}"
+
+
+def _guests(record: _Record) -> Iterator[str]:
+    """Beside a promised time, the table begins with the guests without a proof, and gives no guest too little time."""
+    if not (record.stored["answer"] or {}).get("within"):
         return
-    longest = max(guest["boot"]["high"] for guest in record.booted)
-    slowest = [guest["name"] for guest in record.booted if guest["boot"]["high"] == longest]
-    if seconds_of(said[2]) != ceil(longest) or said[3] not in slowest:
-        yield f"{slowest} booted in {longest} s, and page one says: {said[0]}"
-    if "each guest" in said[1] and len(record.booted) < len(record.requirements("guest")):
-        yield f"Only {len(record.booted)} boots were timed, and page one says: {said[0]}"
+    row = r'<tr><th scope="row"><a href="#([^"]*)">([^<]*)</a></th>\s*<td[^>]*><strong[^>]*>([^<]*)'
+    lines = re.findall(row, record.top)
+    needs = {need["id"]: need for need in record.requirements("guest")}
+    unproven = [need["name"] for need in needs.values() if need["state"] != "proven"]
+    if unproven and html.unescape(lines[0][1]) not in unproven:
+        yield f"{unproven} have no proof, and the table begins with {lines[0][1]}."
+    own = {place: within for place, _, within in lines}
+    others = next((within for _, name, within in lines if name.startswith("The other ")), "0 s")
+    for guest in record.booted:
+        within = own.get(f"guest-{guest['guest'].replace(':', '-')}", others)
+        if needs[guest["guest"]]["state"] == "proven" and seconds_of(within) < guest["expected"][1]:
+            yield f"{guest['name']} may take {guest['expected'][1]} s, and the table says {within}."
 
 
 def _chart(record: _Record) -> Iterator[str]:
     """A chart beside a promised time has a lane for the guest that may take longest."""
-    chart = record.top.partition('<svg class="first-failover"')[2].partition("</svg>")[0]
+    chart = record.rest.partition('<svg class="first-failover"')[2].partition("</svg>")[0]
     guests = [guest for guest in record.booted if guest["expected"]]
     if not chart or not guests or not re.search(" back within [^.]*\\. You allow", record.text):
         return
@@ -123,7 +141,8 @@ def _chart(record: _Record) -> Iterator[str]:
 def _worst_figures(record: _Record) -> Iterator[str]:
     """A proven classic test shows the worst figure of its proofs."""
     for row in record.stored["classic"]:
-        shown = _plain(record.top.partition(f'<span class="first-name">{row["name"]}</span>')[2].partition("</li>")[0])
+        results = record.top.partition('<ul class="sheet-results">')[2]
+        shown = _plain(results.partition(f">{row['name']}<")[2].partition("</li>")[0])
         claim = row["claim"]
         if row["shown"] != "accepted" or claim is None or claim["verdict"] != "accepted" or claim["high"] is None:
             continue
@@ -164,7 +183,7 @@ def _warnings(record: _Record, tests: list[Line]) -> Iterator[str]:
 def _titles(record: _Record, tests: list[Line]) -> Iterator[str]:
     """The title of a test that warned, or that had a figure without a limit, isn't printed as its result."""
     passed = [test for test in tests if "::" in test["id"] and test["verdict"] == "accepted" and test["title"]]
-    printed = [_plain(cell) for cell in re.findall('<th scope="row">([^<]*)', record.table("Tests"))]
+    printed = [_plain(cell) for cell in re.findall('<th scope="row">(?:<a [^>]*>)?([^<]*)', record.table("Tests"))]
     titles = Counter(test["title"] for test in passed if not _has_held(test))
     for title, doubtful in titles.items():
         function = next(test["id"] for test in passed if test["title"] == title).partition("::")[2].partition("[")[0]

@@ -43,7 +43,7 @@ def check(sealed: Collection[Path], words: Sequence[str], output: str, *, health
         yield from page_one.check(record, has_looked="--no-connect" not in words)
     if len(runs) != 1 or not _SECTION.search(output) or "\nverdict: " not in output:
         return
-    link = re.search(r'href="(\.\./acceptance/[^"]+)"', _read(runs[0] / "report.html"))
+    link = re.search(r'href="(\.\./acceptance/[^"#]+)"', _read(runs[0] / "report.html"))
     if link is None or not records:
         yield from _on_the_terminal(_html(runs[0] / "report.html"), output)
         return
@@ -80,7 +80,7 @@ def _first(pattern: str, text: str) -> str:
 
 def _html(path: Path) -> Page:
     top = _read(path).partition("</header>")[0]
-    rows = re.findall(r'<li><span class="first-name">([^<]*)</span> <span class="first-word[^>]*>(.*?)</span>\n', top)
+    rows = re.findall(r'<li><span class="first-name">(.*?)</span> <span class="first-word[^>]*>(.*?)</span>\n', top)
     title = _plain(_first("<h1>(.*?)</h1>", top))
     answer = _plain(_first('<p class="first-lead">(.*?)</p>', top))
     return Page(path.name, title, answer, {_plain(name): _plain(word) for name, word in rows})

@@ -99,6 +99,7 @@ class GuestForecasts(FreshResults):
             outside_needs=self._outside_needs(sid),
             starts_alone=any(entry.id == sid and entry.starts_alone for entry in self.inventory.model.guests),
             has_own_node=now.has_own_node,
+            loses=now.loses,
         )
         boot = then.boot and self._without_expired_copies(sid, then.boot)
         # if today's wait makes it late, the old one stays, and ``waits_too_long`` asks for a new run

@@ -118,6 +118,13 @@ class SiteAsSeen:
         rtos = model.objectives.failover_rtos
         return {guest.id: rtos[guest.tier] for guest in model.ha_guests}
 
+    @cached_property
+    def rpos(self) -> dict[str, float]:
+        """Each HA guest's RPO for a failover to its replica. The default of 0 is left out."""
+        model = self.inventory.model
+        rpos = {guest.id: model.objectives.tier(guest.tier, "failover_to_a_replica").rpo for guest in model.ha_guests}
+        return {sid: rpo for sid, rpo in rpos.items() if rpo}
+
     def is_another_guest(self, sid: str, run: SourceRun) -> bool:
         """Return whether that run found another guest under this number."""
         guest = (self.present.guests or {}).get(sid)

@@ -11,7 +11,8 @@ from pytest_pveha.cli.output import complain, prose, reading, say
 lazy from pytest_pveha.acceptance.after_a_job import take_mark_of_job
 lazy from pytest_pveha.acceptance.folder import PAGE, write_record
 lazy from pytest_pveha.acceptance.new_outages import search_journals
-lazy from pytest_pveha.acceptance.record_text import BEFORE_YOU_SIGN, FACTS, AcceptanceDocument
+lazy from pytest_pveha.acceptance.page_one import BEFORE_YOU_SIGN
+lazy from pytest_pveha.acceptance.record_text import FACTS, AcceptanceDocument
 lazy from pytest_pveha.acceptance.regressions import REGRESSION
 lazy from pytest_pveha.acceptance.requirements import by_name
 lazy from pytest_pveha.base.extensions import load_usable

@@ -113,6 +113,8 @@ class GuestOutlook(Shape):
     """The fewest seconds that this node was seen to need from a restart until it was a member; 0 if that is unknown."""
     fails_back_to: Omitted[str] = ""
     """For a container: the node to which HA takes it back by a restart, as soon as that node returns."""
+    loses: Omitted[float | None] = None
+    """The most seconds of confirmed writes that its failover loses: 0 on shared storage; None if we know no limit."""
 
     @property
     def networks(self) -> list[str]:

@@ -3,8 +3,8 @@
 It may import ``logbook`` and ``judge``.
 """
 
-from pytest_pveha.results.history.entry import HistoryEntry, PastRun, plain
+from pytest_pveha.results.history.entry import HistoryEntry, PastRun
 from pytest_pveha.results.history.history import History, history
 from pytest_pveha.results.history.runs import Runs, read_runs, remember
 
-__all__ = ["History", "HistoryEntry", "PastRun", "Runs", "history", "plain", "read_runs", "remember"]
+__all__ = ["History", "HistoryEntry", "PastRun", "Runs", "history", "read_runs", "remember"]

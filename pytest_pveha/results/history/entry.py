@@ -21,10 +21,10 @@ from pytest_pveha.results.history.figures import Figure, figures
 from pytest_pveha.results.history.samples import GUEST_START, Sample, samples
 from pytest_pveha.results.history.software import software_of
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.pytest_ids import plain
 from pytest_pveha.terms.updates import WATCH
 from pytest_pveha.terms.verdicts import GATE
 
-_STEP = re.compile(r"(?:-|(?<=\[))step-\d+(?=\]$)")
 _LOOKS_ONLY = re.compile(r"(^|/)suites/readiness/")
 _STOPS = ("StopAsked", "Interrupted", "KeyboardInterrupt", "Unrecorded")
 
@@ -114,11 +114,6 @@ class HistoryEntry(Shape):
     def is_accepted(self) -> bool:
         """Whether the run was accepted, if only in part."""
         return self.past.verdict.partition(" (")[0] == "accepted"
-
-
-def plain(test: str) -> str:
-    """Return a test's id without the step number of a campaign."""
-    return _STEP.sub("", test).removesuffix("[]")
 
 
 def entry(folder: str, lines: list[Line], verdict: Verdict, facts: RunFacts | None = None) -> HistoryEntry:

@@ -1,4 +1,4 @@
-"""``reports/index.html``: all sites of an organisation on one page.
+"""``reports/index.html``, with one answer for each site, and each site's own index of its records and runs.
 
 Each site's row is kept in its own folder. So the end of a run reads only its own site's runs, however many sites there
 are.
@@ -8,6 +8,7 @@ import contextlib
 import fcntl
 import json
 import os
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
@@ -15,14 +16,15 @@ from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
 from pytest_pveha.base.whole_files import write_whole
-from pytest_pveha.logbook.evidence.manifest import RECORDS
+from pytest_pveha.logbook.evidence.manifest import MANIFEST, RECORDS
 from pytest_pveha.results.overview.site import RunSummary, SiteStatus
-from pytest_pveha.results.report.badges import WORST_FIRST, Badge, of_run, worst
+from pytest_pveha.results.report.badges import WORST_FIRST, Badge, for_a_test, of_record, of_run, worst
+from pytest_pveha.results.report.places import INDEX as INDEX
+from pytest_pveha.results.report.places import RECORD_PAGE, RECORD_PDF, REPORT
 from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.counts import counted
 lazy from pytest_pveha.results.report.html import STYLE, style, templates
 
-INDEX: Final = "index.html"
 _ROW: Final = ".overview.json"
 _MOST_NAMED: Final = 3
 """How many faults are named before they are only counted."""
@@ -39,6 +41,8 @@ def write_index(reports: Path, standings: Sequence[SiteStatus], now: datetime) -
             site = reports / standing.declared.site
             site.mkdir(mode=0o700, exist_ok=True)
             write_whole(site / _ROW, json.dumps(standing.to_json(), ensure_ascii=True).encode(), 0o600)
+            write_whole(site / STYLE, style().encode(), 0o600)
+            write_whole(site / INDEX, site_page(standing, now, site).encode("utf-8", "replace"), 0o600)
         known = list(_rows(reports))
         write_whole(reports / STYLE, style().encode(), 0o600)
         write_whole(reports / INDEX, page(known, now, reports).encode("utf-8", "replace"), 0o600)
@@ -56,17 +60,44 @@ class _Run(NamedTuple):
     scope: Mapping[str, str]
     day: str
     href: str
+    """From the site's folder; empty if the run has no report."""
 
 
 def page(standings: Sequence[SiteStatus], now: datetime, reports: Path | None = None) -> str:
-    """Return the page. Sites that need attention come first. With ``reports``, it links to their newest records."""
-    rows = [_row(site, now, reports) for site in sorted(standings, key=lambda site: _urgency(site, now))]
-    due = sum(site.overdue(now) for site in standings)
-    title = f"{counted(len(rows), 'cluster')}, {due or 'none'} overdue"
-    if worse := sum(bool(standing.regression) for standing in standings):
-        title += f", {worse} worse than before"
+    """Return the page. Sites that need attention come first. With ``reports``, it links to their pages."""
+    rows = []
+    for standing in sorted(standings, key=lambda site: _urgency(site, now)):
+        name = standing.declared.site
+        has_page = reports is not None and (reports / name / INDEX).is_file()
+        row = _row(standing, now, reports and reports / name)
+        rows.append(row | {"folder": quote(f"{name}/"), "index": INDEX if has_page else ""})
     written = words.moment(now.isoformat())
-    return templates().get_template("index.html.j2").render(sites=rows, title=title, written=written)
+    return templates().get_template("index.html.j2").render(sites=rows, title=_title(standings, now), written=written)
+
+
+def site_page(standing: SiteStatus, now: datetime, site: Path) -> str:
+    """Return the index in the site's folder. Sealed pages link to it, because they can't know a later record."""
+    runs = {run.folder: run for run in (*standing.tested, standing.latest) if run}
+    newest_first = [_run(runs[folder], site) for folder in sorted(runs, reverse=True)]
+    variables = {"site": _row(standing, now, site), "runs": newest_first, "written": words.moment(now.isoformat())}
+    return templates().get_template("site_index.html.j2").render(variables)
+
+
+def _title(standings: Sequence[SiteStatus], now: datetime) -> str:
+    """Return how many sites have each answer."""
+    answers = Counter(_answer(standing).text.lower() for standing in standings)
+    parts = [f"{count} {answer}" for answer, count in answers.items()]
+    if due := sum(standing.overdue(now) for standing in standings):
+        parts.append(f"{due} due for a test")
+    if worse := sum(bool(standing.regression) for standing in standings):
+        parts.append(f"{worse} worse than before")
+    return ": ".join(filter(None, [counted(len(standings), "cluster"), ", ".join(parts)]))
+
+
+def _answer(standing: SiteStatus) -> Badge:
+    if standing.open_run:
+        return standing.open_run.badge
+    return standing.acceptance.badge if standing.acceptance else of_record("not proven")
 
 
 def _urgency(standing: SiteStatus, now: datetime) -> tuple[int, bool, bool, str]:
@@ -80,20 +111,22 @@ def _urgency(standing: SiteStatus, now: datetime) -> tuple[int, bool, bool, str]
     return rank, not standing.regression, not standing.overdue(now), standing.declared.site
 
 
-def _row(standing: SiteStatus, now: datetime, reports: Path | None) -> dict[str, Any]:
-    """Return the template's variables for one site."""
+def _row(standing: SiteStatus, now: datetime, site: Path | None) -> dict[str, Any]:
+    """Return the templates' variables for one site. Its links begin in its folder, ``site``."""
     declared = standing.declared
     overdue = standing.overdue(now)
-    record_pdfs = sorted((reports / declared.site / RECORDS).glob("*/acceptance.pdf")) if reports else []
+    seals = sorted((site / RECORDS).glob(f"*/{MANIFEST}")) if site else []
+    record = quote(f"{RECORDS}/{seals[-1].parent.name}/") if seals else ""
     return {
         "name": words.clean(declared.site),
         "simulated": declared.simulated,
+        "answer": _answer(standing),
         "acceptance": standing.acceptance,
         "open_run": standing.open_run,
-        "latest": None if standing.latest is None else _run(declared.site, standing.latest),
-        "tested": [_run(declared.site, run) for run in standing.tested],
-        # the newest record, by its path below ``reports``
-        "record": quote("/".join(record_pdfs[-1].parts[-4:])) if record_pdfs else "",
+        "latest": standing.latest and _run(standing.latest, site),
+        "record": record and record + RECORD_PAGE,
+        "pdf": record and record + RECORD_PDF,
+        "on_test_guests": bool(standing.tested) and standing.tested[-1].on_test_guests,
         "due": Badge(when_due(standing, now), "!" if overdue else "·", "inconclusive" if overdue else "other"),
         "why": [f"{_some(test.faults)}: {test.why}" for test in standing.due if test.moment <= now],
         "figures": changes(standing),
@@ -125,8 +158,11 @@ def _some(faults: Sequence[str]) -> str:
     return ", ".join(faults) if len(faults) <= _MOST_NAMED else f"{len(faults)} requirements"
 
 
-def _run(site: str, run: RunSummary) -> _Run:
-    return _Run(of_run(run.verdict), run.sentence, run.scope, run.at[:10], quote(f"{site}/{run.folder}/report.html"))
+def _run(run: RunSummary, site: Path | None) -> _Run:
+    """A run's tests pass or fail. Only the site is accepted, so that it has one answer."""
+    has_report = site is not None and (site / run.folder / REPORT).is_file()
+    href = quote(f"{run.folder}/{REPORT}") if has_report else ""
+    return _Run(for_a_test(run.verdict), run.sentence, run.scope, words.moment(run.at), href)
 
 
 def _rows(reports: Path) -> Iterator[SiteStatus]:

@@ -8,7 +8,7 @@ from typing import Any, ClassVar
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.responsibility import QUARTER
 from pytest_pveha.logbook import upgrade
-from pytest_pveha.results.report.badges import Badge, of_run
+from pytest_pveha.results.report.badges import Badge, of_record, of_run
 from pytest_pveha.terms import words
 
 
@@ -61,6 +61,8 @@ class RunSummary:
     sentence: str = ""
     scope: dict[str, str] = field(default_factory=dict)
     """These two are from page one. Only the last run with a fault has them."""
+    on_test_guests: bool = False
+    """Whether its recoveries are those of test guests."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,10 +75,11 @@ class AcceptanceState:
     still_open: str
     within: float | None = None
     """The seconds that the answer promises."""
+    lost_data: str = ""
 
     @property
     def badge(self) -> Badge:
-        return of_run(self.verdict)
+        return of_record(self.verdict)
 
 
 @dataclass(frozen=True, slots=True)

@@ -65,9 +65,17 @@ def of_test(test: JudgedTest) -> Badge:
 
 
 def of_run(verdict: str) -> Badge:
-    """Return the badge of a run's or a record's verdict, with the words that head page one."""
+    """Return the badge of a run's verdict, with the words that head page one."""
     result = badge(verdict)
     return replace(result, text=_VERDICTS.get(words.word(verdict), result.text.capitalize()))
+
+
+def of_record(verdict: str) -> Badge:
+    """Return the badge of a record's verdict. Whatever has neither passed nor failed is not accepted yet."""
+    shown = of_run(verdict)
+    if words.word(verdict) in _VERDICTS:
+        return shown
+    return replace(badge(result_texts.OPEN), text="Not accepted yet")
 
 
 def answer(said: str) -> Badge:

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from pytest_pveha.judge import display_names
 from pytest_pveha.judge.cause_and_effect import RAN_TWICE, causes_first, code_of_failure, effects
 from pytest_pveha.judge.classic import CLASSICS
+from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.terms import words
 from pytest_pveha.terms.finding import Finding
@@ -68,6 +69,11 @@ class VerdictReason:
 class _Found(NamedTuple):
     test: JudgedTest
     finding: Finding
+
+
+def names_on_cluster(guests: Iterable[GuestRecovery]) -> dict[str, str]:
+    """Return the guests' names by their ids. The inventory may not list them."""
+    return {guest.sid: guest.outlook.name for guest in guests if guest.outlook.name != guest.sid}
 
 
 def causes(tests: Iterable[JudgedTest], names: GuestNames) -> list[VerdictReason]:

@@ -1,33 +1,34 @@
 """The table "Would it come back?" in words, for the report and the record."""
 
+import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
 from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED, UNSEEN
-from pytest_pveha.judge.stored_come_back import InTime
+from pytest_pveha.judge.stored_come_back import GuestComeBack, InTime
 from pytest_pveha.logbook.kinds import MeasuredCrash, RecoveryTimes, Services, Timed
 from pytest_pveha.results.report import result_texts
+from pytest_pveha.results.report.causes import names_on_cluster
+from pytest_pveha.results.report.guest_time import GuestTime
+from pytest_pveha.results.report.lost_data import DataLoss
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.terms import words
-from pytest_pveha.terms.come_back import may_lack_memory
+from pytest_pveha.terms.come_back import Term, may_lack_memory
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
-from pytest_pveha.terms.crashed_disks import mount_wait
-from pytest_pveha.terms.durations import length, limit, span
+from pytest_pveha.terms.durations import length, limit
 from pytest_pveha.terms.lists import listed, named_ports
-from pytest_pveha.terms.verdicts import Outcome
 
-COLUMNS: Final = {"Guest": 20, "Result": 19, "RTO": 7, "Expected time": 19, "Recovery node": 9, "What was seen": 26}
+TIME: Final = "Its time, and the parts of that"
+COLUMNS: Final = {"Guest": 13, "Result": 15, "RTO": 7, TIME: 29, "Recovery node": 9, "What was seen": 27}
 """Heading → percent of the width."""
-
-_WORST_FIRST: Final = (
-    Outcome.REJECTED,
-    Outcome.WARNING,
-    Outcome.NOT_SHOWN,
-    Outcome.IN_PART,
-    Outcome.NOT_APPLICABLE,
-    Outcome.ACCEPTED,
+HOW: Final = (
+    "Each time is the longest way on which the loss of the guest's node can end. HA's wait is the longest that its "
+    "timers allow when that node is the CRM master, or a measured one if that was longer."
 )
+
 _RESULTS: Final = (
     result_texts.FAILED,
     result_texts.UNCLEAR,
@@ -38,6 +39,7 @@ _RESULTS: Final = (
     result_texts.PROVEN,
 )
 _MOST_PORTS: Final = 12
+_NOTHING: Final[Mapping[str, Any]] = MappingProxyType({})
 _LATE: Final = {InTime.NO: "Its RTO would be missed.", InTime.MAYBE: "Its RTO may be missed."}
 _BOOTS: Final = {
     Timed.RESTART: "It booted in {time} (run {run}).",
@@ -57,7 +59,7 @@ _FAILOVERS: Final = {
 
 
 class ComeBackRow(NamedTuple):
-    """The cells of ``COLUMNS``. Further lines of a cell explain its first one."""
+    """The cells of ``COLUMNS``, and the figures behind them. Further lines of a cell explain its first one."""
 
     guest: str
     result: str
@@ -65,6 +67,22 @@ class ComeBackRow(NamedTuple):
     expected: str = ""
     nodes: str = ""
     seen: str = ""
+    time: GuestTime | None = None
+    loss: DataLoss | None = None
+    """None without HA."""
+
+    @property
+    def cells(self) -> list[str]:
+        seen = f"{self.seen}\n{self.loss.explained}" if self.loss and self.time else self.seen
+        return [self.guest, self.result, self.rto, self.expected, self.nodes, seen]
+
+    def named(self, names: Mapping[str, str]) -> ComeBackRow:
+        """Return the row with the guests' names."""
+        return self._replace(
+            guest=words.named(self.guest, names),
+            result=words.named(self.result, names, with_ids=False),
+            seen=words.named(self.seen, names, with_ids=False),
+        )
 
     @property
     def is_fine(self) -> bool:
@@ -72,23 +90,40 @@ class ComeBackRow(NamedTuple):
         return self.result == result_texts.PROVEN
 
 
+class Section(NamedTuple):
+    note: str
+    rows: Mapping[str, ComeBackRow]
+    """By the guests' ids."""
+
+
 def rows(
-    forecasts: Sequence[GuestRecovery], needs: Iterable[AcceptanceCriterion], limits: Mapping[str, float]
+    forecasts: Sequence[GuestRecovery],
+    needs: Iterable[AcceptanceCriterion],
+    limits: Mapping[str, float],
+    *,
+    known: Mapping[str, str] = _NOTHING,
+    rpos: Mapping[str, float] = _NOTHING,
+    stored: Mapping[str, GuestComeBack] = _NOTHING,
 ) -> list[ComeBackRow]:
-    """Return a row for each guest, the worst first.
+    """Return a row for each guest: the worst first, and then the slowest.
 
     Args:
         needs: what the acceptance needs. A guest's state there replaces its forecast's own result.
         limits: each guest's RTO.
+        known: the guests' names.
+        stored: the rows of a verdict, whose terms are shown as they are.
     """
     needs_without_row = {need.id: need for need in needs if need.kind is Kind.GUEST}
     table = []
-    for guest in sorted(forecasts, key=lambda guest: _WORST_FIRST.index(guest.outcome)):
+    for guest in forecasts:
         need = needs_without_row.pop(guest.sid, None)
-        table.append(_row(guest, need.state if need else word(guest)))
+        time = GuestTime.of(stored.get(guest.sid) or guest.row(), limits.get(guest.sid), known)
+        loss = DataLoss(guest.sid, guest.outlook.loses, rpos.get(guest.sid)) if guest.outlook.ha else None
+        table.append(_row(guest, need.state if need else word(guest), time)._replace(loss=loss))
     for need in needs_without_row.values():  # those that are left have no forecast
         table.append(ComeBackRow(need.id, f"{need.state}\n{need.why}".rstrip(), seen="nothing"))
     table = [row._replace(rto=limit(limits[row.guest])) if row.guest in limits else row for row in table]
+    table.sort(key=lambda row: -row.time.seconds if row.time else 0)
     # the first line of a result is its word, such as "proven"
     return sorted(table, key=lambda row: _RESULTS.index(row.result.partition("\n")[0]))
 
@@ -98,30 +133,35 @@ def rtos(forecasts: Iterable[GuestRecovery]) -> dict[str, float]:
     return {guest.sid: guest.outlook.rto for guest in forecasts if guest.outlook.rto is not None}
 
 
-def names(guests: Iterable[GuestRecovery]) -> dict[str, str]:
-    """Return the guests' names on the cluster. The inventory may not list them."""
-    return {guest.sid: guest.outlook.name for guest in guests if guest.outlook.name != guest.sid}
-
-
-def section(run: StoredRun, known: Mapping[str, str], needs: Iterable[AcceptanceCriterion]) -> dict[str, Any] | None:
+def section(run: StoredRun, known: Mapping[str, str], needs: Iterable[AcceptanceCriterion]) -> Section | None:
     """Return the report's section; None if the run has no answers. ``known`` are the guests' names."""
-    if run.verdict.come_back is None or not run.forecasts:
+    come_back = run.verdict.come_back
+    if come_back is None or not run.forecasts:
         return None
-    every_name = {**names(run.forecasts), **known}
-    failovers = [_filled(_FAILOVERS.get(lost, ""), timed) for lost, timed in run.verdict.come_back.failovers.items()]
-    guests = rows(run.forecasts, needs, rtos(run.forecasts))
-    return {
-        "failovers": " ".join(failovers) or "No run has measured a failover, so HA's timers stand in for it.",
-        "columns": COLUMNS,
-        "rows": [row._replace(guest=words.named(row.guest, every_name)) for row in guests],
-    }
+    every_name = {**names_on_cluster(run.forecasts), **known}
+    stored = {row.guest: row for row in come_back.guests if row.terms}
+    guests = rows(run.forecasts, needs, rtos(run.forecasts), known=every_name, stored=stored)
+    return Section(how(come_back.failovers), {row.guest: row.named(every_name) for row in guests})
+
+
+def how(failovers: Mapping[str, Timed]) -> str:
+    """Return how the times are calculated, with the failovers that were measured."""
+    rounded = {lost: replace(timed, high=math.ceil(timed.high)) for lost, timed in failovers.items()}
+    measured = [_filled(_FAILOVERS.get(lost, ""), timed) for lost, timed in rounded.items()]
+    return words.joined(HOW, *measured, "" if measured else "No run has measured a failover.")
+
+
+def boot_seconds(guest: GuestRecovery) -> float:
+    """Return the guest's boot in whole seconds, as its sum has it if it is a part of that."""
+    own = (term.seconds for term in guest.terms if term.name == Term.BOOT and not term.guest)
+    return next(own, math.ceil(guest.boot.high) if guest.boot else 0)
 
 
 def word(guest: GuestRecovery) -> str:
     return result_texts.word(guest.outcome)
 
 
-def _row(guest: GuestRecovery, result_word: str) -> ComeBackRow:
+def _row(guest: GuestRecovery, result_word: str, time: GuestTime | None) -> ComeBackRow:
     """Return a guest's row. ``result_word`` is its result, which may rest on earlier runs too."""
     if not guest.outlook.ha:
         why = "It isn't under HA, so it stays down with its node."
@@ -130,22 +170,24 @@ def _row(guest: GuestRecovery, result_word: str) -> ComeBackRow:
     reasons = ["Earlier runs have proven the rest."] if needs_earlier_runs else _reasons(guest)
     result = "\n".join([result_word, *dict.fromkeys(reasons)])
     nodes = " or ".join(guest.outlook.nodes) or "none"
-    if not guest.outlook.restarts:
+    if time is None:
         return ComeBackRow(guest.sid, result, expected="stays down", nodes=nodes)
-    times = span(guest.earliest, guest.latest)
-    expected = times if guest.boot else f"{times}, plus its boot"
+    total = f"within {time.total}" if result_word == result_texts.PROVEN else f"may take {time.total}"
+    parts = [f"{part.time}: {part.name} ({part.source})" for part in time.parts]
+    expected = "\n".join([total if guest.boot else f"{total}, plus its boot", *parts])
+    return ComeBackRow(guest.sid, result, expected=expected, nodes=nodes, seen="\n".join(_seen(guest)), time=time)
+
+
+def _seen(guest: GuestRecovery) -> Iterator[str]:
+    yield from _shown(guest)
     if guest.crash:
-        expected += f"\n{_measured(guest.crash)}"
-    seen = "\n".join([*_shown(guest), *_boot(guest.boot), *_with_others(guest)])
-    if guest.outlook.late_mounts:
-        seen += f"\nAfter a crash, mounting its disks adds {length(mount_wait(guest.outlook.late_mounts))}."
+        yield _measured(guest.crash)
+    yield from _boot(guest.boot and replace(guest.boot, high=boot_seconds(guest)))
+    yield from _with_others(guest)
     if guest.lock_wait:
-        seen += f"\nA restart of {guest.outlook.lowest_id} before its fence adds {length(guest.lock_wait)}."
+        yield f"Its time allows for a restart of {guest.outlook.lowest_id} before its fence."
     if guest.outlook.fails_back_to:
-        seen += (
-            f"\nHA stops it again whenever {guest.outlook.fails_back_to} returns. Its time allows for a second boot."
-        )
-    return ComeBackRow(guest.sid, result, expected=expected, nodes=nodes, seen=seen)
+        yield f"HA stops it again whenever {guest.outlook.fails_back_to} returns. Its time allows for a second boot."
 
 
 def _measured(crash: MeasuredCrash) -> str:
@@ -217,12 +259,10 @@ def _with_others(guest: GuestRecovery) -> Iterator[str]:
         yield "Its copy booted alone."
     if together > guest.booted_with:
         yield f"HA may start {together} guests at once."
-    if guest.stretch >= 1:
-        yield f"So we count {length(boot.high + guest.stretch)} for its boot."
     if needs.guests and not (needs.gives_up or needs.resumes):
         yield f"It has asked for {listed(needs.guests)}, so it counts as back no sooner."
     elif needs.guests and not needs.gives_up:
-        yield f"It waits for {listed(needs.guests)}, and is back {length(needs.resumes)} later."
+        yield f"It waits for {listed(needs.guests)}, and then reconnects."
     elif needs.guests and not guest.may_give_up:
         yield f"It needs {listed(needs.guests)}. Its time holds only while HA's rules keep them apart."
     elif needs.guests:
@@ -310,6 +350,6 @@ def _missing(guest: GuestRecovery, boot: Timed) -> str:
 
 
 def _filled(template: str, timed: Timed) -> str:
-    low = length(timed.low)
+    low = length(min(timed.low, timed.high))
     high = length(timed.high)
     return template.format(time=high if low == high else f"{low} to {high}", high=high, run=timed.run)

@@ -12,12 +12,14 @@ from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.results.report import result_texts
 from pytest_pveha.results.report.badges import WARNING, Badge, badge
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.warnings import warnings
+from pytest_pveha.results.report.warnings import WarningGroup, warnings
 from pytest_pveha.terms import words
+from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.finding import Finding, some
 from pytest_pveha.terms.left_out import WAIVED
+from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.pytest_ids import function_of
-from pytest_pveha.terms.verdicts import END, GATE, RUN
+from pytest_pveha.terms.verdicts import COME_BACK, END, GATE, RUN
 
 _SEVERITY: Final = {"dirty": "high", "rejected": "high", "inconclusive": "medium", "invalid": "medium"}
 """The severity of a verdict; any other is low."""
@@ -27,6 +29,7 @@ _IMPACT: Final = {
     "dirty": "The cluster may not survive the next failure.",
     "waived": "This risk is accepted for now.",
 }
+_ADVICE: Final = "This is advice, or an inference that may be wrong. It doesn't change the verdict."
 _UNKNOWN: Final = "The run doesn't show how the cluster behaves in this case."
 
 _MOST_TEXTS: Final = 10
@@ -50,6 +53,10 @@ class Problem:
     """The ids of the tests that found it."""
     command: str = ""
     """Repeats these tests."""
+    code: str = ""
+    """Only a warning has one."""
+    others: tuple[tuple[str, str], ...] = ()
+    """Its further observations that need another remedy, each with that."""
 
 
 def findings(run: StoredRun) -> list[Problem]:
@@ -140,19 +147,36 @@ def _of_tests(run: StoredRun, cause: Finding, tests: Sequence[JudgedTest], owner
 
 def _warnings(run: StoredRun, owner: str) -> Iterator[Problem]:
     """Yield the warnings. They have no due date."""
-    for group in warnings(run.verdict, run.environment.guests):
+    names = run.environment.guests
+    for group in warnings(run.verdict, names):
+        advice = [(some(texts, _MOST_TEXTS), remedy) for remedy, texts in group.by_remedy().items()]
+        (observation, remedy), *others = advice
+        more = f" (and {len(group.texts) - 1} more like it)" if group.texts[1:] else ""
+        unproven = _kept_unproven(run, group)
         yield Problem(
-            severity="low",
+            severity="medium" if unproven else "low",
             badge=WARNING,
-            title=words.short(group.texts[0], 100),
-            observation=some(group.texts, _MOST_TEXTS),
-            impact="This is advice, or an inference that may be wrong. It doesn't change the verdict.",
-            remedy=words.as_sentence(group.remedy),
+            title=words.named(group.headline, names) + more,
+            observation=observation,
+            impact=f"The acceptance stays open, because it has no proof for {listed(unproven)}."
+            if unproven
+            else _ADVICE,
+            remedy=remedy,
             owner=owner,
             due="",
             tests=group.tests,
             command=f"pveha explain {shlex.quote(group.code)}",
+            code=group.code,
+            others=tuple(others),
         )
+
+
+def _kept_unproven(run: StoredRun, group: WarningGroup) -> list[str]:
+    """Return the names of the guests whose forecast has this warning, and that the acceptance still needs."""
+    if run.completeness is None or COME_BACK not in group.tests:
+        return []
+    guests = run.completeness.of(Kind.GUEST)
+    return [guest.name for guest in guests if guest.id in group.subjects and not guest.is_settled]
 
 
 def _command(tests: Sequence[str], inventory: str) -> str:

@@ -17,6 +17,7 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
 from pytest_pveha.judge import display_names
+from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.judge.outages import OUTAGE_MEASURES
 from pytest_pveha.judge.stored_tests import JudgedTest
 from pytest_pveha.judge.stored_verdict import SiteAtEnd, Verdict
@@ -30,6 +31,7 @@ from pytest_pveha.results.report import (
     comparison_text,
     controls,
     downtime,
+    places,
     restores,
     result_texts,
     scenarios,
@@ -39,9 +41,10 @@ from pytest_pveha.results.report import (
 from pytest_pveha.results.report.badges import WARNING, answer, badge, for_a_test, of_test
 from pytest_pveha.results.report.findings import findings
 from pytest_pveha.results.report.glossary import GLOSSARY
+from pytest_pveha.results.report.guest_time import KEY
 from pytest_pveha.results.report.key_figures import key_figures
 from pytest_pveha.results.report.not_attempted import gaps
-from pytest_pveha.results.report.page_one_svg import bar, failover
+from pytest_pveha.results.report.page_one_svg import bar, failover, time_bar
 from pytest_pveha.results.report.single_test import details, has_details
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import COVERS, NEXT, NOTHING_NEXT, summarise
@@ -57,8 +60,6 @@ from pytest_pveha.terms.verdicts import GATE, RUN, is_test
 STYLE: Final = "report.css"
 """The name of the style's file beside the page."""
 
-_MOST_DETAILS: Final = 12
-"""How many runs of a scenario have their details in the page: the worst ones."""
 _MOST_OPEN: Final = 3
 """How many findings have the details of a test open from the start, also on paper."""
 _MOST_NAMES: Final = 20
@@ -99,6 +100,7 @@ def templates() -> Environment:
     )
     environment.globals |= {"badge_of": badge, "badge_of_test": for_a_test}
     environment.globals |= {"bar_of": bar, "failover_of": failover, "trend_of": trend_chart}
+    environment.globals |= {"time_bar_of": time_bar, "BAR_KEY": KEY}
     environment.globals |= {"COVERS": COVERS, "NEXT": NEXT, "NOTHING_NEXT": NOTHING_NEXT}
     return environment
 
@@ -127,6 +129,7 @@ class _Page:
             **self._about_tests(),
             "style": Markup(style()),
             "first": summarise(run),
+            "index": "" if environment.rendered_again else f"../{places.INDEX}",
             "watched": verdict.is_watched,
             "moves": steps(verdict, self._names),
             "key_figures": key_figures(run),
@@ -144,7 +147,6 @@ class _Page:
             "controls_from": environment.scenarios_from,
             "stalls": [stalls.in_words(stall) for stall in verdict.stalls],
             "downtime": downtime.table(verdict, self._names),
-            "come_back": come_back.section(run, self._names, scope.requirements(run)),
             "restores": restores.table(verdict.restores, self._names),
             "facts": self._facts(),
             "gate": _gate(verdict),
@@ -162,16 +164,58 @@ class _Page:
         ran = [test for test in tests if self._ran(test)]
         scenario_tests = [test for test in ran if is_test(test.id) and not _is_passed_check(test)]
         detailed = self._detailed(ran)
-        anchors = {test.id: f"test-{number}" for number, test in enumerate(detailed, start=1)}
+        anchors = _places_of(detailed)
         return {
             **self._about_findings(anchors),
             "steps": [_listed(test, anchors) for test in ran if not is_test(test.id)],
             "scenarios": scenarios.table(scenario_tests, self._timelines, anchors, self._names) if ran else None,
             "checks": [_listed(test, anchors) for test in ran if _is_passed_check(test)],
-            "tests": [details(anchors[test.id], test, self._timelines.get(test.id), self._names) for test in detailed],
+            "tests": [self._details(test, anchors[test.id]) for test in detailed],
+            "classic_places": _classic_places(detailed, anchors),
+            "come_back": self._come_back(detailed, anchors),
+            "nodes": self._nodes(detailed, anchors),
             "without_details": len(ran) - len(detailed),
             "untested": self._untested(tests, ran),
         }
+
+    def _details(self, test: JudgedTest, anchor: str) -> dict[str, Any]:
+        timeline = self._timelines.get(test.id)
+        moment = timeline.began if timeline else ""
+        began = moment and words.on_site_clock(moment, simulated=self._verdict.simulated)
+        return details(anchor, test, timeline, self._names) | {"began": began}
+
+    def _come_back(self, detailed: Sequence[JudgedTest], anchors: Mapping[str, str]) -> dict[str, Any] | None:
+        """Return the guests' forecasts, each with the tests that have timed that guest."""
+        section = come_back.section(self._run, self._names, scope.requirements(self._run))
+        if section is None:
+            return None
+        tests_of: dict[str, list[JudgedTest]] = {}
+        for test in detailed:
+            for sid in scenarios.timed_guests(test):
+                tests_of.setdefault(sid, []).append(test)
+        guests = []
+        for sid, row in section.rows.items():
+            tests = [self._link(test, anchors) for test in tests_of.get(sid, ())[:_MOST_NAMES]]
+            guests.append({"row": row, "place": places.of_guest(sid), "tests": tests})
+        return {"note": section.note, "guests": guests}
+
+    def _link(self, test: JudgedTest, anchors: Mapping[str, str]) -> dict[str, str]:
+        name = scenarios.name_of(test) if is_test(test.id) else words.capital(display_names.name(test.id))
+        return {"name": name, "anchor": anchors[test.id]}
+
+    def _nodes(self, detailed: Sequence[JudgedTest], anchors: Mapping[str, str]) -> list[dict[str, Any]]:
+        """Return each node's result, with the tests that hit it; nothing if the run hit none."""
+        tests_of: dict[str, list[JudgedTest]] = {node: [] for node in self._verdict.nodes}
+        for test in detailed:
+            timeline = self._timelines.get(test.id)
+            for node in tests_of.keys() & scenarios.nodes_hit(timeline.broken if timeline else ()):
+                tests_of[node].append(test)
+        rows = []
+        for node, result in self._verdict.nodes.items():
+            tests = [self._link(test, anchors) for test in tests_of[node][:_MOST_NAMES]]
+            about = {"name": node, "place": places.of_node(node), "is_in_record": result in ("accepted", "rejected")}
+            rows.append(about | {"badge": for_a_test(result), "tests": tests})
+        return rows if any(tests_of.values()) else []
 
     def _about_findings(self, anchors: dict[str, str]) -> dict[str, Any]:
         """Return the findings with links to their tests, and the tests whose details are open at first."""
@@ -179,7 +223,7 @@ class _Page:
         opened = []
         for finding in findings(self._run):
             test_anchors = [anchors[test] for test in finding.tests if test in anchors]
-            linked.append({"finding": finding, "anchors": test_anchors})
+            linked.append({"finding": finding, "anchors": test_anchors, "place": places.of_warning(finding.code)})
             if test_anchors and finding.badge != WARNING:
                 opened.append(test_anchors[0])
         return {"findings": linked, "opened": opened[:_MOST_OPEN]}
@@ -195,7 +239,7 @@ class _Page:
         with_details = [test for test in ran if has_details(test, self._timelines.get(test.id))]
         chosen: set[str] = set()
         for worst_first in scenarios.by_function(with_details).values():
-            chosen.update(test.id for test in worst_first[:_MOST_DETAILS])
+            chosen.update(test.id for test in worst_first[: scenarios.MOST_RUNS])
         return [test for test in ran if test.id in chosen]
 
     def _untested(self, tests: Sequence[JudgedTest], ran: Sequence[JudgedTest]) -> list[dict[str, Any]]:
@@ -256,6 +300,28 @@ class _Untested(NamedTuple):
     """``test`` or ``result``."""
 
 
+def _places_of(tests: Sequence[JudgedTest]) -> dict[str, str]:
+    """Return the place of each test's details. A campaign may repeat a test, and the record cites its last turn."""
+    anchors = {}
+    for place, same in grouped(tests, lambda test: places.of_test(test.id)).items():
+        *earlier, last = same
+        anchors |= {test.id: f"{place}-turn-{number}" for number, test in enumerate(earlier, start=1)}
+        anchors[last.id] = place
+    return anchors
+
+
+def _classic_places(tests: Sequence[JudgedTest], anchors: Mapping[str, str]) -> dict[str, str]:
+    """Return each classic test's name with a link to its test that failed, or else to that of its worst figure."""
+    links = {}
+    for classic in CLASSICS:
+        ran = classic.ran_among(tests)
+        worst = classic.worst_figure(ran)
+        failed = [test for test in ran if not test.is_accepted]
+        if shown := [*failed, *(test for test in ran if worst in test.claims), *ran]:
+            links[classic.name] = f"#{anchors[shown[0].id]}"
+    return links
+
+
 def _with_observations(test: JudgedTest, timeline: TestTimeline | None) -> JudgedTest:
     """Return the test with claims that say what their probes saw."""
     if timeline is None:
@@ -302,7 +368,13 @@ def _listed(test: JudgedTest, anchors: Mapping[str, str]) -> dict[str, Any]:
     """Return a test for a list that links to its details."""
     role = display_names.target(test.id)
     anchor = anchors.get(test.id, "")
-    return {"badge": of_test(test), "title": test.heading, "role": role, "anchor": anchor}
+    return {
+        "badge": of_test(test),
+        "title": test.heading,
+        "role": role,
+        "anchor": anchor,
+        "place": places.of_test(test.id),
+    }
 
 
 def _is_passed_check(test: JudgedTest) -> bool:

@@ -174,7 +174,7 @@ def answer(summary: Summary) -> Iterator[Part]:
     if summary.answer is None or summary.answer.lead in summary.sentence:
         return
     yield Part(Need.ALWAYS, [Styled(summary.answer.lead, "bold")])
-    yield from each(Need.RESULTS, [summary.answer.basis])
+    yield from each(Need.RESULTS, [summary.answer.lost_data, summary.answer.basis])
     yield from each(Need.TO_ACT, [summary.answer.limits])
 
 

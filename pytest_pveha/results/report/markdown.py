@@ -18,7 +18,8 @@ def _lines(summary: Summary, more: Sequence[str]) -> Iterator[str]:
     """Yield the lines of summary.md from top to bottom."""
     yield f"# {summary.title}: {_text(summary.subject)}"
     if answer := summary.answer:
-        yield from ("", words.joined(f"**{_text(answer.lead)}**", _text(answer.basis), _text(answer.limits)))
+        rest = (answer.lost_data, answer.basis, answer.limits)
+        yield from ("", words.joined(f"**{_text(answer.lead)}**", *map(_text, rest)))
     yield from ("", _text(summary.explanation))
     for notice in summary.notices:
         yield from ("", f"**{_text(notice.sentence)}**")

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from pytest_pveha.judge import slow_phase
@@ -10,12 +10,13 @@ from pytest_pveha.judge.display_names import stayed_down
 from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.logbook.kinds import Timed
+from pytest_pveha.results.report import lost_data
 from pytest_pveha.results.report.causes import GuestNames, causes, classic_first
+from pytest_pveha.results.report.guest_time import GuestTime
 from pytest_pveha.results.report.without_ha_guests import HandOver
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 from pytest_pveha.terms.counts import counted
-from pytest_pveha.terms.crashed_disks import LONGEST_MOUNT
 from pytest_pveha.terms.durations import length, limit
 from pytest_pveha.terms.lists import listed
 
@@ -24,6 +25,7 @@ _MOST_LIMITED: Final = 8
 """How many proven guests a sentence names whose time has a condition."""
 _LONGEST_DETAILS: Final = 240
 _NO_PROMISE: Final = "Until that is corrected, we can't promise how soon your guests are back."
+NOT_TIMED: Final = "It doesn't include a file system's or database's own recovery after a crash."
 _SLOW_PHASES: Final = {
     slow_phase.FENCING: "HA took too long to fence the node.",
     slow_phase.START: "Its new node took too long to start it.",
@@ -60,6 +62,16 @@ class Answer:
     """The guest that takes as long as ``within``."""
     slowest_unproven: SlowGuest | None = None
     """A guest without a proof that may take longer than that."""
+    lost_data: str = ""
+    """How much data a failover loses, if the lead promises a time."""
+    conditions: Sequence[str] = ()
+    """Those of the limits that a table of the guests doesn't show."""
+
+    @property
+    def details(self) -> list[str]:
+        """The basis and the limits as the items of a list."""
+        others = self.limits.removesuffix(words.joined(*self.conditions)).strip()
+        return list(filter(None, [self.basis, others, *self.conditions]))
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +86,7 @@ class KnownSite:
     names: GuestNames
     on_test_guests: bool
     hand_over: HandOver = HandOver()  # noqa: RUF009 (it is frozen)
+    rpos: Mapping[str, float] = field(default_factory=dict)
 
     def of(self, kind: Kind) -> list[AcceptanceCriterion]:
         return [need for need in self.needs if need.kind is kind]
@@ -114,14 +127,17 @@ def answer(site: KnownSite) -> Answer | None:
         return Answer(lead, _measured_so_far(site), limits, slowest_unproven=unproven)
     slowest = max(proven, key=lambda guest: (guest.seconds, -guest.rto))
     promise = f"If a node fails, {_who(site, proven)} back within {length(slowest.seconds)}."
+    conditions = (*_conditions(site, proven), *_untested_nodes(site), *_booted_with_fewer(site, proven))
     return Answer(
         lead=words.joined(promise, _allowed(slowest, proven)),
-        basis=_basis(site),
-        limits=words.joined(*_limits(site, proven, unproven)),
+        basis=_basis(site, slowest),
+        limits=words.joined(*_left_out(site, proven, unproven), *conditions),
         within=slowest.seconds,
         rto=slowest.rto,
         slowest_proven=slowest.name,
         slowest_unproven=unproven,
+        lost_data=_lost_data(site),
+        conditions=conditions,
     )
 
 
@@ -202,34 +218,19 @@ def _allowed(slowest: _Proven, proven: Sequence[_Proven]) -> str:
     return f"You allow {limit(slowest.rto)} for the slowest. The others meet their own limits."
 
 
-def _basis(site: KnownSite) -> str:
-    """Return the sentences that say what was measured, and what is calculated from it."""
-    waits = "HA's longest waits"
-    if any(forecast.outlook.late_mounts for forecast in site.forecasts):
-        waits += f", and {length(LONGEST_MOUNT)} to mount each disk of a crashed container"
-    return (
-        f"We measured {_failover(site)} and {_boots(site)}. "
-        f"The total is calculated from these, with {waits}. "
-        "It doesn't include a file system's or database's own recovery after a crash."
-    )
+def _basis(site: KnownSite, slowest: _Proven) -> str:
+    """Return the terms of the promised time, each with whether it was measured."""
+    forecast = next(guest for guest in site.forecasts if guest.sid == slowest.sid)
+    time = GuestTime.of(forecast.row(), slowest.rto, site.names.guests)
+    assert time is not None
+    return f"The slowest is {slowest.name}: {time.in_words}. {NOT_TIMED}"
 
 
-def _boots(site: KnownSite) -> str:
-    """Return whose boots were timed, and the longest of them with its guest, proven or not."""
+def _lost_data(site: KnownSite) -> str:
+    """Return the sentences about all HA guests, proven or not."""
     names = {guest.id: guest.name for guest in site.of(Kind.GUEST)}
-    boots = {guest.sid: guest.boot for guest in site.forecasts if guest.boot and guest.sid in names}
-    has_copies = any(boot.by != Timed.RESTART for boot in boots.values())
-    if len(boots) < len(names):
-        whose = f"the boot of {len(boots)} of {len(names)} guests{' or of their restored copies' if has_copies else ''}"
-    else:
-        whose = "the boot of each guest or of its restored copy" if has_copies else "each guest's boot"
-    slowest = max(boots, key=lambda sid: boots[sid].high)
-    unfinished = [sid for sid in boots if boots[sid].unfinished]
-    if not unfinished:
-        return f"{whose} (up to {length(math.ceil(boots[slowest].high))}, for {names[slowest]})"
-    # the time of such a boot is no upper bound, so there is no longest one
-    slowest = max(unfinished, key=lambda sid: boots[sid].high)
-    return f"{whose} ({names[slowest]} was still booting after {length(boots[slowest].high)})"
+    loses = {guest.sid: guest.outlook.loses for guest in site.forecasts}
+    return lost_data.sentences([lost_data.DataLoss(names[sid], loses.get(sid), site.rpos.get(sid)) for sid in names])
 
 
 def _failover(site: KnownSite) -> str:
@@ -245,15 +246,16 @@ def _measured_so_far(site: KnownSite) -> str:
     return f"We measured {_failover(site)}. Each guest's own boot comes on top, and no guest's return is proven yet."
 
 
-def _limits(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None) -> Iterator[str]:
-    """Yield a sentence for each limit of the answer: unproven guests and nodes, and the conditions of the time."""
+def _left_out(site: KnownSite, proven: Sequence[_Proven], slower: SlowGuest | None) -> Iterator[str]:
+    """Yield the sentences about the guests that the answer doesn't cover."""
     covered = {guest.sid for guest in proven}
     if others := [guest.name for guest in site.of(Kind.GUEST) if guest.id not in covered]:
         yield f"That isn't proven for {listed(others, _MOST_NAMED)}."
     yield _may_take(slower)
     yield from _without_ha(site)
-    yield from _conditions(site, proven)
-    yield from _untested_nodes(site)
+
+
+def _booted_with_fewer(site: KnownSite, proven: Sequence[_Proven]) -> Iterator[str]:
     with_fewer = {guest.sid for guest in site.forecasts if guest.booted_with_fewer}
     if names := [guest.name for guest in proven if guest.sid in with_fewer and not guest.boot.had_its_neighbours]:
         yield f"{listed(names, _MOST_NAMED)} booted with fewer guests than HA may start at once, and may be slower."

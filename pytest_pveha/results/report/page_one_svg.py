@@ -6,6 +6,7 @@ Their colours come from the page's style sheet; the attributes count where that 
 from markupsafe import Markup
 
 from pytest_pveha.judge.stored_tests import Claim
+from pytest_pveha.results.report.guest_time import TIME_PAINTS, GuestTime
 from pytest_pveha.results.report.measured_failover import LossTimeline
 from pytest_pveha.results.report.picture import FONT_SIZE, PAINTS, WIDTH, Rule
 
@@ -22,6 +23,18 @@ def bar(claim: Claim | None) -> Markup:
     reach = max(claim.objective, longest) * 1.02  # the margin keeps the objective's tick visible
     filled = 1.0 if end is None else end / reach
     return _bar(filled, claim.verdict, claim.objective / reach)
+
+
+def time_bar(time: GuestTime) -> Markup:
+    """Return the parts of a guest's time as one bar, with a tick at its RTO. The text beside it says the same."""
+    shapes = [Markup('<rect class="first-track" fill="#eee" y="15%" width="100%" height="70%"/>')]
+    for begin, width, part in time.stretches():
+        shape = Markup('<rect class="time-{}" fill="{}" x="{:.2%}" y="15%" width="{:.2%}" height="70%"/>')
+        shapes.append(shape.format(part.source, TIME_PAINTS[part.is_measured], begin, width))
+    if time.rto_at is not None:
+        tick = Markup('<rect class="first-objective" fill="#222" x="{:.2%}" width="2" height="100%"/>')
+        shapes.append(tick.format(time.rto_at))
+    return Markup('<svg class="time-bar" height="14" aria-hidden="true">{}</svg>').format(Markup("").join(shapes))
 
 
 def failover(timeline: LossTimeline) -> Markup:

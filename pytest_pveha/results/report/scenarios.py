@@ -13,10 +13,11 @@ from typing import Final
 from markupsafe import Markup
 
 from pytest_pveha.judge import display_names
+from pytest_pveha.judge.classic import classic_of
 from pytest_pveha.judge.slow_phase import only_late
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest
 from pytest_pveha.judge.timeline import ChartedFault, TestTimeline
-from pytest_pveha.results.report import margins, result_texts, svg
+from pytest_pveha.results.report import margins, places, result_texts, svg
 from pytest_pveha.results.report.badges import WORST_FIRST, Badge, of_test, worst
 from pytest_pveha.terms import words
 from pytest_pveha.terms.grouping import grouped
@@ -62,6 +63,10 @@ class TestRow:
     """The short name; the title is the test's promise."""
     note: str
     """What the verdict doesn't say: a caveat, or that only a late guest failed the test."""
+
+    @property
+    def place(self) -> str:
+        return places.of_test(self.id)
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,7 +127,7 @@ def table(
     faults_by_test = {test.id: timelines[test.id].broken if test.id in timelines else () for test in tests}
     hit_nodes: set[str] = set()
     for faults in faults_by_test.values():
-        hit_nodes.update(_nodes(faults))
+        hit_nodes.update(nodes_hit(faults))
     nodes = sorted(hit_nodes, key=_natural)[:OPTIONS]
     guests, more_guests = _guests(tests)
     css_classes = {name: f"n{number}" for number, name in enumerate(nodes, start=1)}
@@ -170,21 +175,37 @@ def _run(
 ) -> TestRow:
     """Return the row of one test. ``classes`` has the filter's CSS class of each node and guest."""
     verdict = of_test(test)
-    concerned = dict.fromkeys((*_nodes(broken), *(claim.subject for claim in test.claims), *_hit(broken)))
+    concerned = dict.fromkeys((*nodes_hit(broken), *timed_guests(test), *_hit(broken)))
     css = [f"v-{verdict.css}", *(classes[name] for name in concerned if name in classes)]
     return TestRow(
         id=test.id,
         title=test.heading,
         anchor=anchors.get(test.id, ""),
         what=_some(dict.fromkeys(each.fault.replace("-", " ") for each in broken)) or "nothing",
-        where=_where(broken, names),
+        where=where(broken, names),
         role=display_names.target(test.id),
         verdict=verdict,
         margin=_margin(_shown_claim(test), names),
         css=" ".join(css),
-        name=words.capital(words.scenario(test.id)),
+        name=name_of(test),
         note=_note(test),
     )
+
+
+def name_of(test: JudgedTest) -> str:
+    """Return the test's short name. It begins with what page one calls its classic test."""
+    own = words.scenario(test.id)
+    shown = classic_of(test.scenario)
+    if shown is None or own in shown.name.lower():
+        return shown.name if shown else words.capital(own)
+    return f"{shown.name} ({own})"
+
+
+def timed_guests(test: JudgedTest) -> list[str]:
+    """Return the guests that the test is about. It watches the others too, but only that nothing happens to them."""
+    main = _shown_claim(test)
+    about = [claim for claim in test.claims if claim.verdict == "rejected" or (main and claim.measure == main.measure)]
+    return list(dict.fromkeys(claim.subject for claim in about if ":" in claim.subject))
 
 
 def _shown_claim(test: JudgedTest) -> Claim | None:
@@ -222,14 +243,14 @@ def _hit(broken: Sequence[ChartedFault]) -> list[str]:
     return [words.clean(name) for each in broken for name in each.of]
 
 
-def _nodes(broken: Sequence[ChartedFault]) -> list[str]:
+def nodes_hit(broken: Sequence[ChartedFault]) -> list[str]:
     """Return the nodes that the faults were aimed at; a guest's id has a colon."""
     return [
         words.clean(name) for each in broken for name in (*([each.node] if each.node else each.of),) if ":" not in name
     ]
 
 
-def _where(broken: Sequence[ChartedFault], names: Mapping[str, str]) -> str:
+def where(broken: Sequence[ChartedFault], names: Mapping[str, str]) -> str:
     places = []
     for each in broken:
         hit = ", ".join(names.get(name, name) for name in map(words.clean, each.of))
@@ -241,18 +262,21 @@ def _guests(tests: Sequence[JudgedTest]) -> tuple[list[str], int]:
     """Return the guests for the filter, the worst ones if there are too many, and how many are left out."""
     strains: dict[str, tuple[int, float]] = {}
     for test in tests:
+        timed = set(timed_guests(test))
         for claim in test.claims:
-            if ":" in claim.subject:  # only a guest's id has a colon
+            if claim.subject in timed:
                 strains[claim.subject] = max(margins.strain(claim), strains.get(claim.subject, (0, -1.0)))
     chosen = sorted(strains, key=lambda guest: strains[guest], reverse=True)[:OPTIONS]
     return sorted(chosen, key=_natural), len(strains) - len(chosen)
 
 
-def _badness(test: JudgedTest) -> tuple[int, tuple[int, float]]:
+def _badness(test: JudgedTest) -> tuple[int, tuple[int, float], float]:
     """Return a sort key that is greatest for the worst test, or else for the one whose figure is worst."""
     claim = _shown_claim(test)
-    rank = 2 * -WORST_FIRST.index(of_test(test).css) + bool(test.findings)  # warnings break a tie
-    return rank, (0, -1.0) if claim is None else margins.strain(claim)
+    rank = -WORST_FIRST.index(of_test(test).css)
+    if claim is None:
+        return rank, (0, -1.0), 0.0
+    return rank, margins.strain(claim), claim.at_worst  # the last one decides without an objective
 
 
 def _some(names: Iterable[str]) -> str:

@@ -37,6 +37,10 @@ class Fact(NamedTuple):
         return self.label == _PRODUCTION
 
     @property
+    def is_about_guests(self) -> bool:
+        return self.label == _GUESTS
+
+    @property
     def heading(self) -> str:
         """Its label on a page, where nobody may take the tests' outages for those of a failure."""
         return "Production during the tests" if self.is_about_production else self.label

@@ -9,13 +9,15 @@ from typing import Any, Final, NamedTuple
 from markupsafe import Markup
 
 from pytest_pveha.judge import display_names
+from pytest_pveha.judge.classic import classic_of
 from pytest_pveha.judge.stored_tests import Claim, JudgedTest, Phase
 from pytest_pveha.judge.timeline import ProbeTimeline, TestTimeline
-from pytest_pveha.results.report import badges, forecasts, margins, rebuild, result_texts, svg
+from pytest_pveha.results.report import badges, forecasts, margins, rebuild, result_texts, scenarios, svg
 from pytest_pveha.results.report.fence_path_table import matrix
 from pytest_pveha.results.report.timeline import AnswerGap, gaps, worst_probes
 from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.grouping import grouped
+from pytest_pveha.terms.verdicts import is_test
 
 _ANSWERING: Final = "application"
 """The phase at whose begin everything that was watched answers again."""
@@ -87,9 +89,10 @@ class _Test:
             "title": test.heading,
             "role": display_names.target(test.id),
             "verdict": badges.of_test(test),
-            "reason": f"All {len(test.claims)} claims hold. {result_texts.caveat(test)}".strip()
-            if accepted
-            else reason,
+            "reason": words.joined(_what_holds(test), result_texts.caveat(test)) if accepted else reason,
+            "name": shown.name if (shown := classic_of(test.scenario)) else "",
+            "where": scenarios.where(timeline.broken, self._names) if timeline else "",
+            "is_in_record": is_test(test.id) and test.verdict in ("accepted", "rejected"),
             "roles": words.clean(timeline.roles) if timeline else [],
             "repaired": test.repaired,
             "means": result_texts.means_in_words(test),
@@ -158,7 +161,8 @@ class _Test:
         return [
             {
                 "number": str(number),
-                "name": _label(phase),
+                "name": _during(phase, is_last=number == len(self._test.phases)),
+                "moment": _label(phase),
                 "start": durations.duration(phase.start),
                 "bounds": _span(phase.low, phase.high),
                 "source": phase.source,
@@ -180,7 +184,7 @@ class _Test:
         answering = names.index(_ANSWERING) if _ANSWERING in names else len(names)
         rows = []
         for index, (phase, end) in enumerate(zip(phases, ends, strict=True)):
-            label = _label(phase) if end is None else _DURING.get(phase.name, phase.name)
+            label = _during(phase, is_last=end is None)
             rows.append(svg.PhaseBar(index + 1, label, phase.start, end, calm=index >= answering))
         described = "; ".join(f"{_label(phase)} at {durations.duration(phase.start)}" for phase in phases)
         title = f"Phases of recovery: {self._test.title}"
@@ -256,6 +260,18 @@ class _Test:
 
 def _label(phase: Phase) -> str:
     return _LABELS.get(phase.name, phase.name)
+
+
+def _during(phase: Phase, *, is_last: bool) -> str:
+    """Return what chart and table call the time that begins with that moment."""
+    return _label(phase) if is_last else _DURING.get(phase.name, phase.name)
+
+
+def _what_holds(test: JudgedTest) -> str:
+    held = sum(claim.verdict == "accepted" for claim in test.claims)
+    if held == len(test.claims):
+        return f"All {held} claims hold."
+    return f"{held} of {len(test.claims)} claims hold, and the others weren't measured or don't apply."
 
 
 def _only_reported(claim: Claim) -> bool:

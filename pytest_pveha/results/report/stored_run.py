@@ -110,6 +110,8 @@ class Environment(Shape):
     inventory_path: str = ""
     guests: Mapping[str, str] = field(default_factory=dict)
     """Id → the name that people use."""
+    written: str = ""
+    """When the run ended, by the real clock also if the site was simulated."""
     ticket: str = ""
     operator: str = ""
     approver: str = ""

@@ -15,7 +15,7 @@ from pytest_pveha.judge.stored_verdict import Unproven, Verdict
 from pytest_pveha.judge.verdict import NOT_RUN, UNFINISHED
 from pytest_pveha.results.report import badges, come_back, measured_failover, result_texts, scope, watched_update
 from pytest_pveha.results.report.before_and_after import BeforeAndAfter, before_and_after
-from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
+from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes, names_on_cluster
 from pytest_pveha.results.report.key_figures import key_figures
 from pytest_pveha.results.report.owners_question import Answer, KnownSite, answer
 from pytest_pveha.results.report.result_texts import ResultRow
@@ -92,14 +92,18 @@ class Summary:
     """How far the site's acceptance has come and what is left open, as far as the sentence doesn't say it."""
     record: str = ""
     """A run's link to its record."""
-    limits: tuple[str, ...] = ()
-    """The answer's limits as a list, on a record's first page."""
+    is_acceptance: bool = False
+    """Whether the verdict is that of the site's record."""
     change: BeforeAndAfter | None = None
     notices: tuple[Notice, ...] = ()
 
     @property
+    def badge(self) -> badges.Badge:
+        return badges.of_record(self.verdict) if self.is_acceptance else badges.of_run(self.verdict)
+
+    @property
     def title(self) -> str:
-        return badges.of_run(self.verdict).text
+        return self.badge.text
 
     @property
     def explanation(self) -> str:
@@ -147,7 +151,7 @@ class Summary:
 def summarise(run: StoredRun) -> Summary:
     """Return page one of a run."""
     verdict = run.verdict
-    guests = {**come_back.names(run.forecasts), **run.environment.guests}
+    guests = {**names_on_cluster(run.forecasts), **run.environment.guests}
     names = GuestNames(guests, verdict.production.test_guests)
     classics = _rows_of_record(run)
     test_words = _words_of_tests(verdict)
@@ -180,6 +184,7 @@ def summarise(run: StoredRun) -> Summary:
         answer=owners_answer,
         acceptance=words.joined(how_complete(progress), still_open(progress)) if progress else "",
         record=run.environment.record,
+        is_acceptance=_with_its_record(run) != verdict.verdict,
         change=before_and_after(run),
         notices=tuple(run.environment.notices),
     )
@@ -523,6 +528,7 @@ def _facts(verdict: Verdict, environment: Environment) -> dict[str, str]:
         signature += "; this copy is not sealed"
     facts = {
         "Date": words.on_site_clock(verdict.started, simulated=verdict.simulated),
+        "Really played": words.moment(environment.written) if verdict.simulated and environment.written else "",
         "Duration": "" if verdict.seconds is None else durations.length(verdict.seconds),
         "Operator": environment.operator,
         "Change ticket": environment.ticket,

@@ -117,7 +117,7 @@ def ending(summary: Summary) -> list[Styled]:
         lines += step(next_step, is_first=not number)
     if summary.answer is not None and summary.answer.lead not in summary.sentence:
         lines.append(Styled(summary.answer.lead, "bold"))
-        if more := words.joined(summary.answer.basis, summary.answer.limits):
+        if more := words.joined(summary.answer.lost_data, summary.answer.basis, summary.answer.limits):
             lines.append(Styled(more))
     return [*_on_one_line(lines), verdict_line(summary)]
 

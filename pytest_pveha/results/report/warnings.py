@@ -30,7 +30,15 @@ class WarningGroup:
     headline: str = ""
     """That of the first text, without details or names."""
     subjects: tuple[str, ...] = ()
-    """That of each text."""
+    remedies: tuple[str, ...] = ()
+    """These two have an item for each text."""
+
+    def by_remedy(self) -> dict[str, list[str]]:
+        """Return each remedy with the texts that it is for."""
+        texts: dict[str, list[str]] = {}
+        for remedy, text in zip(self.remedies, self.texts, strict=True):
+            texts.setdefault(remedy, []).append(text)
+        return texts
 
     @property
     def in_short(self) -> str:
@@ -79,4 +87,5 @@ def _group(code: str, same: Sequence[_Warned], names: Mapping[str, str]) -> Warn
         tests=tuple(dict.fromkeys(warned.test for warned in same)),
         headline=latest[0].headline,
         subjects=tuple(finding.subject for finding in latest),
+        remedies=tuple(words.named(words.as_sentence(finding.remedy), names) for finding in latest),
     )

@@ -13,6 +13,7 @@ from pytest_pveha.observe.failover.model import hanging
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.private_bridges import PrivateBridges
 from pytest_pveha.observe.site_facts.storage_access import StorageAccess
+from pytest_pveha.run.forecast.lost_data import most_lost
 from pytest_pveha.run.forecast.node_loss import TimedOutcome, outcomes
 from pytest_pveha.run.forecast.timing import MeasuredTimes
 from pytest_pveha.terms.crashed_disks import mount_wait, without_mounts
@@ -86,6 +87,7 @@ def outlook(
                 home=node,
                 lowest_id=lowest_id if lowest_id in hosts or not hosts else "",
                 fails_back_to=fails_back_to.get(guest.sid, "") if GuestId.of(guest.sid).is_container else "",
+                loses=None if guest.starts is None else most_lost(state, guest.sid, node),
             )
     for node in state.online:
         # HA doesn't help a guest that loses a disk with another node, so no time holds for it

@@ -5,13 +5,13 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
-from pytest_pveha.results.history import plain
 from pytest_pveha.run.plan import PlanScene, usual_time
 from pytest_pveha.run.planning.pace import MARKED_RESTORE, VM_RESTART, Pace
 from pytest_pveha.run.planning.planned_tests import has_work, injecting_tests
 from pytest_pveha.run.selection.suite_test import Pin, SuiteTest, event_of
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range
+from pytest_pveha.terms.pytest_ids import plain
 from pytest_pveha.terms.run_plan import RunPlan
 
 FURTHER_COPY = MARKED_RESTORE + 30.0

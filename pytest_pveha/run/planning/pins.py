@@ -13,7 +13,6 @@ from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.objectives import tier_of_test_guest
 from pytest_pveha.judge.stand_ins import is_own
 from pytest_pveha.observe.failover.evacuation import Evacuation
-from pytest_pveha.results.history import plain
 from pytest_pveha.run.evacuations import DOWNTIME_NOT_GRANTED, NOT_GRANTED, STOPS_NOT_GRANTED, Evacuations
 from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.read_only import visited
@@ -27,6 +26,7 @@ from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.grouping import grouped
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.production import crashes_once, never_crashes
+from pytest_pveha.terms.pytest_ids import plain
 
 
 def with_test_guests(inventory: InventoryFile, only: str | None = None) -> tuple[InventoryFile, tuple[OwnGuest, ...]]:

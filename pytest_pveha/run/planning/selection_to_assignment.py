@@ -4,7 +4,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from pytest_pveha.inventory import grants
-from pytest_pveha.results.history import plain
 from pytest_pveha.run.assignment import Plan, Staging
 from pytest_pveha.run.planning.planned_tests import to_prove
 from pytest_pveha.run.planning.trials import ungranted_rows
@@ -18,7 +17,7 @@ from pytest_pveha.scenario.roles import place_of
 from pytest_pveha.terms import left_out as why
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.purposes import SCOPES
-from pytest_pveha.terms.pytest_ids import without_target
+from pytest_pveha.terms.pytest_ids import plain, without_target
 
 
 class Collected(NamedTuple):

@@ -10,13 +10,13 @@ from typing import Final, NamedTuple
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.cause_and_effect import cause_of
-from pytest_pveha.results.history import History, plain
+from pytest_pveha.results.history import History
 from pytest_pveha.run.selection.covering import WATCHDOG
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import Footprint, Risk
 from pytest_pveha.terms.finding import CODES, Finding, Premise, define
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.pytest_ids import without_target
+from pytest_pveha.terms.pytest_ids import plain, without_target
 
 WORDS: Final = {
     Premise.HEALED: "the cluster being healed",

@@ -3,10 +3,10 @@
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 
-from pytest_pveha.results.history import plain
 from pytest_pveha.run.selection.suite_test import SuiteTest, event_of
 from pytest_pveha.scenario.footprint import Risk, StorageLoss
 from pytest_pveha.terms.grouping import grouped
+from pytest_pveha.terms.pytest_ids import plain
 
 
 class _Turn(NamedTuple):

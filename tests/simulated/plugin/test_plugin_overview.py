@@ -39,8 +39,8 @@ def test_a_node_isnt_due_after_its_proof_until_an_update(proven: Bench) -> None:
     """A readiness run that finds a newer Proxmox VE is enough to say so."""
     code, out = pveha(proven, "due", "sim.yml")
     assert (code, out.count(" expires.")) == (1, 1), out
-    index = (proven.project / "reports" / "index.html").read_text()
-    assert re.search(r'data-th="Last test"><span class="[^"]*\baccepted\b', index)
+    (index,) = {path.resolve().read_text() for path in proven.project.glob("reports/*/index.html")}
+    assert re.search(r'data-th="Its tests"><span class="[^"]*\baccepted\b', index)
     proven.file("sim.yml", when("2026-01-03", "9.1.10"))
     proven.armed("-m", "readiness")
     code, out = pveha(proven, "due", "sim.yml")

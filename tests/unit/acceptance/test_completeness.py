@@ -141,7 +141,7 @@ def test_the_signer_attests_page_one_versions_and_end(lab: Lab) -> None:
     lab.blocks["organisation"] = team
     turns(lab)
     sentence = finish(lab).attestation
-    parts = ("simulated cluster lab", "limits on this page", "Proxmox VE 9.1.9")
+    parts = ("simulated cluster lab", "limits of this record", "Proxmox VE 9.1.9")
     assert [part for part in (*parts, "until 2026-03-31") if part not in sentence] == []
     assert max(len(part.split()) for part in sentence.split(". ")) <= 20
     unchecked = finish(lab, unchecked=["No route."]).attestation

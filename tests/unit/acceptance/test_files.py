@@ -59,28 +59,40 @@ def test_page_one_has_what_is_signed(folder: Path) -> None:
     checksum = hashlib.sha256((folder / "acceptance.json").read_bytes()).hexdigest()
     wanted = [
         "9.1.9",
-        "Not proven yet",
+        "Not accepted yet",
         "2 min 27 s",
-        "fenced: 2 min",
         "from 2 min to 10 min",
-        "Signature",
+        "nothing to sign",
     ]
-    wanted += [checksum, f"{MARKUP} [U+674E]", *(one.name for one in CLASSICS)]
+    wanted += [checksum, *(one.name for one in CLASSICS)]
     assert [text for text in wanted if text not in first] == []
-    assert "at most 10 min" in " ".join(pages((folder / "acceptance.pdf").read_bytes())[1:])
-    assert "&lt;img" in (page := (folder / "acceptance.html").read_text())
-    assert "<img" not in page
+    rest = " ".join(pages((folder / "acceptance.pdf").read_bytes())[1:])
+    assert ("at most 10 min" in rest, "fenced: 2 min" in rest) == (True, True)
+    assert [text for text in ("I attest", "Place and date") if text in first] == []
 
 
-def test_page_one_of_a_rejection_has_its_cause_and_remedy_before_the_steps(lab: Lab) -> None:
+@pytest.mark.parametrize(("name", "printed"), [("李", "[U+674E]"), ("אב", "[U+05D0][U+05D1]"), ("Müller", "Müller")])
+def test_the_pdf_garbles_no_name_silently(lab: Lab, name: str, printed: str) -> None:
+    lab.blocks["evidence"] = {"operator": f"{MARKUP} {name}"}
+    lab.promise("2 min").run()
+    written = write_record(lab.reports, lab.inventory(), PresentSite())
+    first = pages(written.pdf.read_bytes())[0]
+    assert f"{MARKUP} {printed}" in first
+    assert ["PDF can't show" in text for text in (first, " ".join(written.lines))] == [name != printed] * 2
+    page = (written.folder / "acceptance.html").read_text()
+    assert (name in page, "&lt;img" in page, "<img" in page) == (True, True, False)
+
+
+def test_page_one_of_a_rejection_has_its_cause_and_page_two_its_remedy(lab: Lab) -> None:
     lab.blocks["guests"] = [{**guest, "name": f"web{n}"} for n, guest in enumerate(lab.blocks["guests"])]
     lab.promise("2 min").run(guest="vm:9100", spare=True)
     # the handmade run lists its test guest as production
     page = document(replace(lab.combined(), stops=[], downtime=[]), grouped=True)
-    first = pages(pdf(page, ""))[0]
+    first, second, *_ = pages(pdf(page, ""))
     (cause,) = page.summary.causes[:1]
     assert cause.sentence.startswith("A test guest responded again only after 2 min 27 s")
-    order = ["Rejected", cause.sentence, cause.remedy, page.summary.steps[0].text, page.attestation, "and date"]
+    assert second.index(cause.remedy) < second.index(page.summary.steps[0].text)
+    order = ["Rejected", cause.sentence, page.first.attestation, "and date"]
     places = [first.index(text) for text in order]
     assert places == sorted(places)
     assert re.findall(r"vm:\d|other-1|shown", first) == []
@@ -90,7 +102,7 @@ def test_an_unfinished_record_is_not_accepted(lab: Lab) -> None:
     lab.run()
     record = lab.combined()
     unfinished = document(record, grouped=True).summary
-    assert (unfinished.title, unfinished.word) == ("Not proven yet", "not proven yet")
+    assert (unfinished.title, unfinished.word) == ("Not accepted yet", "not proven yet")
     turns(lab)
     assert document(lab.combined(), grouped=True).summary.title == "Accepted"
 
@@ -115,10 +127,10 @@ def test_a_run_that_counted_no_crashes_keeps_the_record_from_saying_that_there_w
 
 
 def test_a_ticket_keeps_its_backticks(lab: Lab) -> None:
-    lab.run()
+    lab.promise("2 min").run()
     page = document(replace(lab.combined(), tickets=["`CHG-1`"], operator="`Jo`"), grouped=True)
     assert "`CHG-1`" in repr(page.summary)
-    assert page.signers["Tested by"] == "`Jo`"
+    assert page.first.signers["Tested by"] == "`Jo`"
 
 
 def test_the_printed_commands_check_it(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -191,8 +203,8 @@ def test_four_pages_have_every_list_however_long(lab: Lab) -> None:
         lists[key] = [replace(row, id=f"a.py::test_{n}", reason=f"{n} long " * 60) for n in range(50)]
     page = document(replace(record, **lists, unfinished_tests=[row.id for row in lists["results"]]), grouped=True)
     first, *rest = pages(pdf(page, ""))
-    assert (first.count("Place and date"), len(rest)) == (2, 3)
-    assert " ".join(rest).count("more in acceptance.html") == 7
+    assert ("nothing to sign" in first, len(rest)) == (True, 3)
+    assert " ".join(rest).count("more in acceptance.html") == 8
 
 
 @pytest.mark.slow

@@ -12,6 +12,7 @@ from pytest_pveha.acceptance.record_text import NOT_TESTED, WHO_ALLOWED, documen
 from pytest_pveha.acceptance.stored_record import Record, ResultRow, Untested, WarningRow
 from pytest_pveha.judge.stored_tests import Phase
 from pytest_pveha.logbook.kinds import RecordedConsent, Timed
+from pytest_pveha.results.report import come_back
 from pytest_pveha.run.opening import recorded_consent
 from pytest_pveha.terms.finding import Code
 from pytest_pveha.terms.verdicts import Outcome
@@ -84,7 +85,7 @@ def test_each_subject_keeps_its_newest_warning(lab: Lab) -> None:
         restore(lab, guest, days=40)
     record = lab.combined()
     assert {row.subject: row.run for row in record.warnings} == {"vm:101": "r3", "vm:102": "r2"}
-    assert " 2 warnings." in document(record, grouped=True).first.notes[-1]
+    assert " 1 warning " in document(record, grouped=True).first.notes[-1]
 
 
 def test_the_pdf_names_every_subject_of_a_warning(lab: Lab) -> None:
@@ -151,7 +152,7 @@ def test_the_chart_rounds_a_restart_up_as_the_text_does(lab: Lab) -> None:
     lab.run(judged={**judged, "come_back": {**judged["come_back"], "failovers": failovers}})
     record = lab.combined()
     summary = page_one(replace(record, classic=[replace(row, phases=phases) for row in record.classic]))
-    assert "restarted a guest (up to 3 min 8 s)" in summary.answer.basis
+    assert "took 3 min 6 s to 3 min 8 s" in come_back.how(record.forecasts[0].failovers)
     assert "restarted: within 3 min 8 s" in [label.text for label in summary.timeline.picture.labels]
     assert "start on other nodes: within 3 min 8 s." in summary.timeline.description
 

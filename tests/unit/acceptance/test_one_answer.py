@@ -130,7 +130,10 @@ def test_a_run_that_is_not_accepted_ends_with_the_verdict_of_its_exit_code(lab: 
     assert about_the_record.startswith(f"record: {title}. ")
     assert last.startswith("verdict: NOT PROVEN")
     assert ended.broken() == set()
-    for true, untrue in [(f"record: {title}", "record: Not proven yet"), ("verdict: NOT PROVEN", "verdict: ACCEPTED")]:
+    for true, untrue in [
+        (f"record: {title}", "record: Not accepted yet"),
+        ("verdict: NOT PROVEN", "verdict: ACCEPTED"),
+    ]:
         assert ended._replace(terminal=ended.terminal.replace(true, untrue)).broken() == {"pages-differ"}
 
 

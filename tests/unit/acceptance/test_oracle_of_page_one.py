@@ -49,11 +49,12 @@ def test_it_notices_figures_and_counts_that_leave_something_out(lab: Lab) -> Non
     for node in NODES:
         turn(lab, node, judged=judged)
     untruths = [
-        (PAGE, "(up to 3 min 55 s, for db)", "(up to 20 s, for web)", UNTRUE),
-        (PAGE, "3 min 55 s, for db)", "3 min 55 s)", UNTRUE),
-        (PAGE, "(up to 2 min 18 s)", "(up to 2 min)", UNTRUE),
+        (PAGE, '<td class="n">3 min 55 s</td>', '<td class="n">20 s</td>', UNTRUE),
+        (PAGE, "its boot (20 s, measured)", "its boot (10 s, measured)", UNTRUE),
+        (PAGE, "to 2 min 18 s (run", "to 2 min 11 s (run", UNTRUE),
         (PAGE, ">db</text>", ">mail</text>", UNTRUE),
-        (PAGE, "<strong>1 of 2</strong>", "<strong>2 of 2</strong>", UNTRUE),
+        (PAGE, '"#guest-vm-101">db', '"#guest-vm-101">mail', UNTRUE),
+        (PAGE, "<strong>3 min 45 s</strong>", "<strong>3 min 25 s</strong>", UNTRUE),
         (PAGE, "<strong>3 of 3</strong>", "<strong>2 of 3</strong>", UNTRUE),
         (PAGE, "web is back", "your 2 HA guests are back", UNTRUE),
         (PAGE, "back after 2 min 27 s", "back after 2 min 7 s", UNTRUE),

@@ -16,7 +16,7 @@ from pytest_pveha.run.forecast.node_loss import TimedOutcome
 from pytest_pveha.run.forecast.what_if import FailureRow
 from pytest_pveha.run.forecast.words import sentences
 from pytest_pveha.terms.come_back import QUESTION
-from pytest_pveha.terms.completeness import NextStep, State
+from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, NextStep, State
 from tests.unit.acceptance.conftest import NOW, Lab
 from tests.unit.acceptance.test_completeness import UNTIMED, answers, booted, spared, turn, turns
 from tests.unit.acceptance.test_files import pages
@@ -54,8 +54,12 @@ def test_the_page_of_an_empty_cluster_keeps_the_memory_for_which_it_holds(lab: L
     turns(lab)
     found = HandOver(memory=2**37, memory_on_each_node=2**35)
     answer = Answer("The cluster was empty.", found.room, " ".join(found.limits()))
-    first, _ = printed(replace(lab.combined(), answer=answer))
-    assert [text for text in ("at most 32 GiB", *found.limits()) if text not in first] == []
+    record = lab.combined()
+    nodes = tuple(needed for needed in record.completeness.requirements if needed.kind is not Kind.GUEST)
+    record = replace(record, answer=answer, completeness=replace(record.completeness, requirements=nodes))
+    first, rest = printed(record)
+    assert "at most 32 GiB" in first
+    assert [text for text in found.limits() if text not in first + rest] == []
 
 
 def test_a_rejected_page_promises_nothing_and_cuts_no_sentence(lab: Lab) -> None:
@@ -64,7 +68,7 @@ def test_a_rejected_page_promises_nothing_and_cuts_no_sentence(lab: Lab) -> None
     assert ("promises no time" in first, "back within" in first, "…" in first) == (True, False, False)
 
 
-def test_page_one_has_three_steps_and_the_next_page_has_all(lab: Lab) -> None:
+def test_page_one_has_no_command_and_the_next_page_has_all_steps(lab: Lab) -> None:
     turn(lab, "pve1")
     record = lab.combined()
     commands = tuple(f"ha-manager add vm:{number}" for number in range(101, 251))
@@ -72,10 +76,68 @@ def test_page_one_has_three_steps_and_the_next_page_has_all(lab: Lab) -> None:
     record = replace(record, completeness=replace(record.completeness, steps=steps), guests={"vm:101": "db"})
     first, rest = printed(record)
     assert count_words(first) <= MOST_WORDS
-    assert [step.text in first for step in steps] == [True, True, True, False, False]
+    assert ("Page two" in first, "Repair" in first, "ha-manager" in first) == (True, False, False)
     assert [text for text in (*commands, *(step.text for step in steps)) if text not in rest] == []
-    few = replace(record, completeness=replace(record.completeness, steps=steps[1:4]))
-    assert ALL_STEPS not in printed(few)[1]
+
+
+def test_an_exception_is_not_numbered_as_a_step(lab: Lab) -> None:
+    turn(lab, "pve1")
+    record = lab.combined()
+    steps = (NextStep("Repair db.", ()), NextStep("Or accept it:", ("pveha acceptance lab.yml --accept db",)))
+    record = replace(record, completeness=replace(record.completeness, steps=steps))
+    (listed,) = (table for table in document(record, grouped=True).tables if table.title == ALL_STEPS)
+    assert [row[0] for row in listed.rows] == ["1", "Otherwise", ""]
+
+
+def test_page_one_has_three_limits_and_the_next_page_has_all(lab: Lab) -> None:
+    turns(lab)
+    record = lab.combined()
+    conditions = [f"Condition {number} holds." for number in range(4)]
+    record = replace(record, answer=replace(record.answer, conditions=conditions))
+    limits = document(record, grouped=True).first.limits
+    assert (len(limits), limits[-1].startswith("3 more limits")) == (3, True)
+    assert [text for text in conditions if text not in printed(record)[1]] == []
+
+
+@pytest.mark.parametrize(
+    ("db", "web", "said"),
+    [
+        (904, 0, "db may lose up to 16 min of data. You allow 30 min."),
+        (0, 0, "No saved data is lost."),
+        (0, None, "We can't say how much data is lost of web."),
+        (None, None, "We can't say how much data is lost."),
+    ],
+)
+def test_page_one_says_how_much_data_a_failover_loses(lab: Lab, db: int | None, web: int | None, said: str) -> None:
+    lab.blocks["objectives"]["tiers"]["gold"]["rpo"] = "30 min"
+    turns(lab, **answers(db={"loses": db}, web={"loses": web}))
+    record = lab.combined()
+    assert said in printed(record)[0]
+    assert [row.get("loses") for row in record.to_json()["come_back"]["guests"]] == [db, web]
+
+
+def test_the_table_begins_with_the_unproven_and_the_slowest(lab: Lab) -> None:
+    turns(lab)
+    record = lab.combined()
+    model = record.come_back.guests[0]
+    needs = [needed for needed in record.completeness.requirements if needed.kind is not Kind.GUEST]
+    rows = []
+    for number in range(12):
+        sid = f"vm:{200 + number}"
+        outlook = replace(model.forecast.outlook, name=f"g{number}", ha=number < 10, waits=number)
+        rows.append(replace(model, forecast=replace(model.forecast, sid=sid, outlook=outlook)))
+        if outlook.ha:
+            needs.append(AcceptanceCriterion(Kind.GUEST, sid, f"g{number}", State.PROVEN if number else State.MISSING))
+    progress = replace(record.completeness, requirements=tuple(needs))
+    record = replace(record, completeness=progress, come_back=replace(record.come_back, guests=rows))
+    assert [(line.name, line.within) for line in document(record, grouped=True).first.guests] == [
+        ("g0", "not proven yet"),
+        ("g9", "3 min 54 s"),
+        ("g8", "3 min 53 s"),
+        ("g7", "3 min 52 s"),
+        ("The other 6 guests", "3 min 51 s"),
+        ("2 guests without HA", "down with the node"),
+    ]
 
 
 def test_page_one_and_the_guests_table_use_one_word_for_a_state(lab: Lab) -> None:
@@ -83,7 +145,7 @@ def test_page_one_and_the_guests_table_use_one_word_for_a_state(lab: Lab) -> Non
     page = document(lab.combined(), grouped=True)
     (guests,) = (table for table in page.tables if table.title == QUESTION)
     assert [row[1].partition("\n")[0] for row in guests.rows] == [State.UNPROVABLE] * 2
-    assert f"{State.UNPROVABLE.capitalize()}: db and web." in [fact.note for fact in page.first.scope]
+    assert [line.within for line in page.first.guests] == [State.UNPROVABLE] * 2
 
 
 @pytest.mark.parametrize(

@@ -175,7 +175,7 @@ def test_the_row_has_the_sum_with_the_masters_wait() -> None:
     whole = verdict(journal(booted(20, 25), *SHOWN))
     validate_verdict(whole)
     (row,) = come_back.rows(forecasts_of(whole), [], {})
-    assert (row.nodes, row.expected.splitlines()[0]) == ("pve2", "2 min 26 s to 3 min 50 s")
+    assert (row.nodes, row.expected.splitlines()[0]) == ("pve2", "within 3 min 50 s")
 
 
 def test_a_start_by_hand_is_no_failover_of_ha() -> None:

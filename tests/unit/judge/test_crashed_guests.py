@@ -139,7 +139,7 @@ def test_the_signed_time_is_never_below_the_measured_one() -> None:
     assert slower.in_time == "maybe"
     assert GuestRecovery.of(slower.row(), slower.failovers).latest == 330
     (row,) = come_back.rows([slower], [], {})
-    assert all(fact in row.expected for fact in ("2026-01-02", "5 min 30 s", "run r1"))
+    assert all(fact in row.seen for fact in ("2026-01-02", "5 min 30 s", "run r1"))
 
 
 def test_only_another_crash_or_other_hardware_replaces_it() -> None:

@@ -118,7 +118,10 @@ def test_a_job_of_0_8_0_goes_on_and_todays_job_takes_over(site: LastingSite) -> 
 
     ended = typed(site, *JOB, *ONE_TEST)
     assert (ended.returncode, status(site.folder), records(site)) == (6, "failed", [path]), ended.output
-    assert (failures(site.folder), pages(site.folder)) == (["job"], ["acceptance.html", "index.html", "report.html"])
+    assert (failures(site.folder), sorted(pages(site.folder))) == (
+        ["job"],
+        ["acceptance.html", *["index.html"] * 2, "report.html"],
+    )
     assert mail(site.folder).startswith(ended.out.splitlines()[-1].removeprefix("job failed: "))
 
     site.call(skip_days, 20)

@@ -14,7 +14,8 @@ from pytest_pveha.judge.proofs import Cell, provable
 from pytest_pveha.judge.verdict import dump, judge
 from pytest_pveha.logbook.evidence.manifest import write_manifest
 from pytest_pveha.logbook.rules_version import RULES
-from pytest_pveha.results.history import History, history, plain
+from pytest_pveha.results.history import History, history
+from pytest_pveha.terms.pytest_ids import plain
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed, fault, replaced, run_open
 from tests.support.proofs import shown_by
 

@@ -11,7 +11,7 @@ from pytest_pveha.cli.commands.due import lines
 from pytest_pveha.results.overview.calendar import calendar
 from pytest_pveha.results.overview.index import INDEX, known_sites, page, write_index
 from pytest_pveha.results.overview.metrics import write_metrics
-from pytest_pveha.results.overview.site import DeclaredSite, DueFaults, RunSummary, SiteStatus
+from pytest_pveha.results.overview.site import AcceptanceState, DeclaredSite, DueFaults, RunSummary, SiteStatus
 
 NOW = datetime(2026, 6, 1, 12, tzinfo=UTC)
 DAY = 86400.0
@@ -91,12 +91,22 @@ def test_a_regression_is_on_the_page_and_in_the_metrics(tmp_path: Path) -> None:
     worse = replace(good, regression="Worse than run r1: guest start 26 s instead of 20 s.")
     sites = [standing("berlin", tested=(worse, good)), standing("zurich", tested=(good, worse))]
     text = page(sites, NOW)
-    assert "2 clusters, none overdue, 1 worse than before" in text
+    assert "2 clusters: 2 not accepted yet, 1 worse than before" in text
     assert text.index("zurich") < text.index(worse.regression) < text.index("berlin")
     write_metrics(tmp_path / "pveha.prom", sites, NOW)
     families = text_string_to_metric_families((tmp_path / "pveha.prom").read_text())
     (family,) = (family for family in families if family.name == "pveha_regression")
     assert {sample.labels["site"]: sample.value for sample in family.samples} == {"berlin": 0, "zurich": 1}
+
+
+def test_a_site_has_one_answer_on_both_of_its_pages(tmp_path: Path) -> None:
+    """Its last run was accepted, but its record is incomplete."""
+    last_test = replace(standing().tested[0], on_test_guests=True)
+    incomplete = AcceptanceState("not proven", False, "We can't say yet.", "Still open: db.")
+    write_index(tmp_path, [standing(acceptance=incomplete, tested=(last_test,))], NOW)
+    all_sites, own = ((folder / INDEX).read_text() for folder in (tmp_path, tmp_path / "berlin"))
+    assert [("Not accepted yet" in text, "Accepted" in text) for text in (all_sites, own)] == [(True, False)] * 2
+    assert own.index("test guests") < own.index("2 min 37 s")
 
 
 def test_the_page_keeps_all_sites(tmp_path: Path) -> None:

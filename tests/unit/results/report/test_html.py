@@ -84,7 +84,7 @@ def test_the_page_needs_nothing_but_itself(kind: dict[str, bool]) -> None:
     assert not {"script", "img", "iframe", "object"} & {tag for tag, _ in read.tags}
     for tag, attributes in read.tags:
         assert not [name for name in attributes if name.startswith("on") or name == "style"], (tag, attributes)
-        assert tag == "link" or (attributes.get("href") or "#").startswith("#")
+        assert tag == "link" or (attributes.get("href") or "#").startswith(("#", "../index.html"))
         assert "src" not in attributes
     assert not re.search(r"https?://|@import|url\((?!#)", text)
 
@@ -107,7 +107,7 @@ def test_the_markup_is_accessible() -> None:
         assert chart["role"] == "img"
         assert set((chart["aria-labelledby"] or "").split()) <= set(ids)
     for attributes in read.all("a"):
-        assert (attributes["href"] or "").removeprefix("#") in ids
+        assert (attributes["href"] or "").removeprefix("#") in [*ids, "../index.html"]
     for _, attributes in read.tags:
         for named in (attributes.get("aria-labelledby") or "").split():
             assert named in ids

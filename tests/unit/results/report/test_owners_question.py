@@ -38,7 +38,7 @@ def test_the_time_is_that_of_the_slowest_guest_and_rounded_up():
     told = answer(site(forecast("web", 150), forecast("db")))
     assert told.lead == "If a node fails, your guests are back within 3 min 38 s. You allow 5 min."
     assert (told.within, told.rto) == (218, 300)
-    assert all(part in told.basis for part in ("a test guest", "2 min 18 s", "13 s", "calculated"))
+    assert ": HA's wait (3 min 25 s, calculated) + its boot (13 s, measured)." in told.basis
 
 
 @pytest.mark.parametrize("state", [State.MISSING, State.UNPROVABLE, State.EXCEPTED])
@@ -47,10 +47,10 @@ def test_a_guest_without_a_proof_is_named_and_not_covered(state):
     assert ("2 of your 3 HA guests" in told.lead, told.within, "mail" in told.limits) == (True, 218, True)
 
 
-def test_the_longest_boot_and_the_slowest_guest_cover_the_unproven():
+def test_the_basis_is_the_promised_guests_and_a_slower_one_is_named():
     slow = forecast("db", 440, boot=Timed(100, 235, "r1", Timed.COPY, ended=True).to_json())
     told = answer(site(forecast("web"), slow, states={"db": State.UNPROVABLE}))
-    assert "(up to 3 min 55 s, for db)" in told.basis
+    assert ("web" in told.basis, "db" in told.basis) == (True, False)
     assert (told.within, told.slowest_proven, told.slowest_unproven) == (218, "web", SlowGuest("db", 440, 300))
     assert answer(site(slow, states={"db": State.MISSING})).slowest_unproven == SlowGuest("db", 440, 300)
     assert answer(site(forecast("web"), forecast("db", 150), states={"db": State.MISSING})).slowest_unproven is None
@@ -62,12 +62,10 @@ def test_the_time_of_an_unproven_guest_is_told_only_if_it_may_be_late(latest, is
     assert ("db may take" in told.limits) == is_told
 
 
-def test_each_guest_and_up_to_need_a_whole_boot_of_each():
-    untimed = answer(site(forecast("web"), forecast("db", boot=None), states={"db": State.MISSING}))
-    assert ("each guest" in untimed.basis, "1 of 2" in untimed.basis) == (False, True)
-    endless = forecast("db", boot=Timed(5, 10, "r1", Timed.COPY, unfinished=True).to_json())
-    told = answer(site(forecast("web"), endless, states={"db": State.MISSING}))
-    assert ("13 s" in told.basis, "db" in told.basis) == (False, True)
+@pytest.mark.parametrize("boot", [None, Timed(5, 10, "r1", Timed.COPY, unfinished=True).to_json()])
+def test_the_basis_claims_no_boot_of_a_guest_without_a_whole_one(boot):
+    told = answer(site(forecast("web"), forecast("db", boot=boot), states={"db": State.MISSING}))
+    assert ("each guest" in told.basis, "db" in told.basis, "db" in told.limits) == (False, False, True)
 
 
 def test_guests_without_ha_are_not_among_your_guests():

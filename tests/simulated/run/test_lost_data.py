@@ -1,0 +1,31 @@
+"""The outlook has a bound for each guest's lost data, or none at all."""
+
+import pytest
+
+from pytest_pveha.logbook.kinds import RecoveryTimes
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+from pytest_pveha.run.forecast.outlook import outlook
+from tests.support.site_kit import site
+
+
+def test_a_replica_lacks_an_interval_and_the_jobs_of_its_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Shared storage loses nothing, unless the cache ignores flushes."""
+    replicated = {"vm:101": 15, "vm:102": 5}
+    guests = [{"id": sid, "node": "pve1", "storage": "tank"} for sid in replicated]
+    unsafe = {"scsi1": "shared:104/vm-104-disk-1.raw,cache=unsafe,size=1G"}
+    guests += [{"id": "vm:103", "node": "pve2"}, {"id": "vm:104", "node": "pve2", "settings": unsafe}]
+    played = {
+        "storages": {"tank": {"type": "zfs"}},
+        "rules": {
+            "two": {"affinity": "node", "guests": [*replicated], "nodes": {"pve1": 1, "pve2": 1}, "strict": True}
+        },
+        "replication": [{"guest": sid, "target": "pve2", "minutes": every} for sid, every in replicated.items()],
+    }
+    with site(monkeypatch, {"guests": [{"id": "vm:103", "tier": "gold"}]}, guests=guests, **played) as observer:
+        found = outlook(ClusterState(observer.site), {}, {}, RecoveryTimes()).guests
+    assert {sid: guest.loses for sid, guest in found.items()} == {
+        "vm:101": 908,
+        "vm:102": 308,
+        "vm:103": 0,
+        "vm:104": None,
+    }
