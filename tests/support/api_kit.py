@@ -50,7 +50,7 @@ class PlayedApi:
             if refusal := route.refused(self.world.access, parts):
                 raise refusal
             node = self.world.nodes[parts.get("node") or next(iter(self.world.nodes))]
-            texts = {name: str(1 if value is True else value) for name, value in params.items()}
+            texts = {name: _as_received(value) for name, value in params.items()}
             told = route.function(Call(NodeFacts(self.world, node), TOKEN, texts), **parts)
         except ApiError as error:
             if error.status == 403:
@@ -59,6 +59,13 @@ class PlayedApi:
                 raise ReplyLost(f"596 {error.message}") from None
             raise ProtocolError(f"{error.status} {error.message}", status=error.status) from None
         return Reply(told.data if isinstance(told, Listing) else told, "pve1", asked, CLOCK.now())
+
+
+def _as_received(value: object) -> str:
+    """Return a parameter as the HTTPS server hands it to a route."""
+    if isinstance(value, list | tuple):
+        return "\0".join(value)
+    return str(1 if value is True else value)
 
 
 def observer_of(world: World, *guests: Guest, storage: str = "local-lvm", **more: Any) -> Observer:

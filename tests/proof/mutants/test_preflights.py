@@ -516,6 +516,8 @@ ELSEWHERE = {
     "::test_a_vm_that_dies_after_its_migration_is_counted_and_runs_at_home_again",
     "stage.py:_refuse_if_shaken": "tests/simulated/staging/moves/test_ring_watch.py"
     "::test_no_guest_follows_and_the_first_returns",
+    "stage.py:before_boot": "tests/simulated/staging/moves/test_unseen_harm.py"
+    "::test_no_node_boots_if_a_stopped_guest_cannot_be_kept_off",
     "stage.py:_checkpoint": f"{MOVES}::test_the_loss_of_another_node_ends_the_moves_and_is_a_finding",
     "stage.py:_plan_evacuation": f"{MOVES}::test_nothing_moves_without_consent",
     "open_changes.py:_copy_to_nodes": f"{UNDOS}::test_nothing_is_changed_if_the_nodes_cannot_keep_its_undo",

@@ -5,13 +5,14 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.base.errors import PreflightRefused
+from pytest_pveha.base.errors import PreflightRefused, ProtocolError
 from pytest_pveha.handles.guests.guest import Guest, Guests, TcpProbe
 from pytest_pveha.inventory.own_guests import OwnGuests
 from pytest_pveha.observe.failover.model import LostParts
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.scenario.site_guests import SiteGuests
 from pytest_pveha.sim.world.configs import config_of
+from pytest_pveha.staging.moves import emptying
 from tests.simulated.staging.moves import night_kit
 from tests.simulated.staging.moves.night_kit import HOME, Night
 from tests.support.api_kit import FIRST
@@ -105,3 +106,12 @@ def test_a_stopped_guest_doesnt_start_with_its_node(prepare, end) -> None:
     night.site.clock.sleep(300)
     assert 130 not in night.told("guest_process_start")
     assert config_of(night.world, night.world.guests[130])["onboot"] == "1"
+
+
+def test_no_node_boots_if_a_stopped_guest_cannot_be_kept_off(monkeypatch) -> None:
+    def refuse(*_):
+        raise ProtocolError("403 Permission check failed")
+
+    monkeypatch.setattr(emptying, "hold", refuse)
+    with pytest.raises(PreflightRefused, match="a stopped guest may start with its node"):
+        Night(RETIRED).stage.before_boot([HOME])
