@@ -108,6 +108,12 @@ def _boot_times(facts: RunFacts) -> dict[str, Timed]:
     return boots
 
 
+def timed_boots(test: TestFacts, guests: Mapping[str, GuestOutlook]) -> Iterator[tuple[str, Timed]]:
+    """Yield each boot of a guest or of its copy that the test has timed, before any are merged."""
+    yield from _boots(test, guests)
+    yield from _boots_of_copies(test)
+
+
 def _restored_to_storage_of_others(facts: RunFacts, guests: Mapping[str, GuestOutlook]) -> dict[str, str]:
     """Return guest → its copy's storage, if only other HA guests boot from that.
 

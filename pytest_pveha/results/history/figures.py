@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from pytest_pveha.judge.guest_outages import live_migrations
 from pytest_pveha.judge.records import FaultRecord, RunFacts, TestFacts, real
-from pytest_pveha.judge.recovery_times import _boots, _boots_of_copies, undamaged
+from pytest_pveha.judge.recovery_times import timed_boots, undamaged
 from pytest_pveha.logbook.kinds import GroupBoot, GuestOutlook, Services, Timed
 from pytest_pveha.results.history.samples import FENCING, MIGRATION, NODE_BOOT, START_BY_HA, Sample
 from pytest_pveha.terms.fault_kinds import fault_kind
@@ -121,7 +121,7 @@ class _Event:
         return None
 
     def _boots(self) -> Iterator[Figure]:
-        for sid, boot in (*_boots(self.test, self.guests), *_boots_of_copies(self.test)):
+        for sid, boot in timed_boots(self.test, self.guests):
             if boot.missing or boot.unfinished:  # that has timed only our patience
                 continue
             # a boot's lower bound is its first response, which says nothing about its end

@@ -21,7 +21,7 @@ from pytest_pveha.logbook.journal import Line, of_kind
 from pytest_pveha.logbook.kinds import Seen, TasksLine
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.tasks import MIGRATIONS
-from pytest_pveha.terms.updates import CLEAN, UPDATE
+from pytest_pveha.terms.updates import CLEAN, UPDATE, WATCH
 
 GUEST_START: Final = "guest start"
 NODE_BOOT: Final = "node boot"
@@ -89,7 +89,7 @@ def samples(facts: RunFacts, lines: Iterable[Line], tests: Sequence[JudgedTest])
         seen_events.add(event)
         all_samples += _of_event(test, event)
     all_samples += _migrations(lines)
-    if any(test.update for test in facts.tests.values()):  # an update happens once, so each guest and node is an event
+    if facts.opened.scope == WATCH:  # an update happens once, so each guest and node is an event
         all_samples = [sample._replace(event=sample.subject, fault=UPDATE) for sample in all_samples]
     return [sample.rounded() for sample in all_samples]
 

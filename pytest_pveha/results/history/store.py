@@ -16,7 +16,7 @@ from urllib.parse import quote
 from pytest_pveha.results.history.entry import HistoryEntry
 
 NAME: Final = ".history.sqlite"
-FORMAT: Final = 11
+FORMAT: Final = 12
 """The version of the rows. Raise it if entries get other content: then all folders are read again."""
 
 _PATIENCE: Final = 5.0
