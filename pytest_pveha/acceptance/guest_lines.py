@@ -18,7 +18,7 @@ from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length, limit
 from pytest_pveha.terms.lists import listed
 
-COLUMNS: Final = {"Guest": 19, "Back within": 19, "Allowed": 9, "Lost data": 14, "What we saw": 39}
+COLUMNS: Final = {"Guest": 20, "Back within": 23, "Allowed": 9, "Lost data": 14, "What we saw": 34}
 """Heading → percent of the width."""
 WITHOUT_HA: Final = "Guests without HA"
 
@@ -104,6 +104,9 @@ def _unproven(guests: Sequence[_Guest], names: Mapping[str, str]) -> Iterator[Gu
         needed = guest.needed
         why = words.named(words.first_sentences(needed.why, 0), names, with_ids=False) or "No run has proven it yet."
         late = guest.time if guest.time and guest.time.is_late else None
+        is_untimed = guest.forecast is not None and guest.forecast.boot is None and not guest.forecast.outlook.why
+        if is_untimed and guest.time and not late and needed.state is not State.FAILED:
+            why = "We haven't timed its boot."
         place = places.of_guest(needed.id)
         yield GuestLine(needed.name, place, needed.state, _allowed([guest]), guest.loss, why, needed.state, late)
     if rest:

@@ -3,6 +3,7 @@
 import hashlib
 import io
 import math
+import re
 import unicodedata
 import zlib
 from collections.abc import Iterator, Sequence
@@ -20,7 +21,7 @@ from reportlab.pdfbase import pdfmetrics, ttfonts
 from pytest_pveha.acceptance import guest_lines
 from pytest_pveha.acceptance.guest_lines import GuestLine
 from pytest_pveha.acceptance.record_tables import RecordTable, Row
-from pytest_pveha.acceptance.record_text import ALL_STEPS, FACTS, RESULT, SIMULATED, AcceptanceDocument
+from pytest_pveha.acceptance.record_text import ALL_STEPS, FACTS, RESULT, SIMULATED, WARNINGS, AcceptanceDocument
 from pytest_pveha.acceptance.signed_page import LIMITS, TESTED, SignedPage
 from pytest_pveha.results.report import badges, come_back, picture, places
 from pytest_pveha.results.report.guest_time import KEY, TIME_PAINTS, GuestTime
@@ -170,8 +171,8 @@ def _first_page(document: AcceptanceDocument) -> list[Any]:
 def _answer(summary: Summary, first: SignedPage) -> Iterator[Any]:
     """Yield the verdict, and the owner's answer."""
     yield _text(summary.title, 20, _colour(summary.word), bold=True, spaceBefore=12, spaceAfter=3)
-    if first.lead:
-        yield _text(first.lead, 13, bold=True, spaceAfter=3)
+    yield from (_text(sentence, 13, bold=True) for sentence in re.split(r"(?<=\.) ", first.lead) if sentence)
+    yield platypus.Spacer(0, 3)
     status = words.joined(first.status, "Page two says what to do next." if first.has_steps else "")
     yield from (_text(text, 9.5, spaceAfter=2) for text in (first.data, status) if text)
 
@@ -316,7 +317,7 @@ def _cells(table: RecordTable, row: Row, size: float) -> list[Any]:
         head = _text(first, size, _colour(first), bold=True) if column == RESULT else _text(first, size)
         time = row.guest.time if row.guest and column == come_back.TIME else None
         bar = [_TimeBar(time, percent)] if time else []
-        lines = text.splitlines()[1:] if time else rest
+        lines = text.splitlines()[1:] if time or table.title == WARNINGS else rest
         cells.append([head, *bar, *(_text(line, size - 1, _SOFT) for line in lines)])
     return cells
 

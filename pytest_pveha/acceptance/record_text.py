@@ -495,8 +495,10 @@ def _guests(record: Record, names: Mapping[str, str]) -> Iterator[RecordTable]:
 
 def _evidence_for(record: Record, sid: str, boot: Timed | None) -> dict[str, InRun]:
     """Return the places in the runs' reports that a guest's row rests on, by the words of their links."""
-    run = boot.run if boot else record.come_back and record.come_back.run
-    evidence = {f"This guest in the report of run {run}": InRun(run or None, places.of_guest(sid))}
+    run = record.come_back.run if record.come_back else None
+    if boot and any(source.run == boot.run for source in record.runs):
+        run = boot.run
+    evidence = {f"This guest in the report of run {run}": InRun(run, places.of_guest(sid))}
     for row in record.results:
         if sid in row.targets:
             evidence[f"Its test “{display_names.name(row.id)}” of {row.day}"] = InRun(row.run, places.of_test(row.id))

@@ -9,6 +9,7 @@ from pytest_pveha.acceptance import page_one
 from pytest_pveha.acceptance.guest_lines import GuestLine, guest_lines
 from pytest_pveha.acceptance.record_tables import InRun
 from pytest_pveha.acceptance.stored_record import Record
+from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.results.report import places, result_texts
 from pytest_pveha.results.report.scope import Fact
 from pytest_pveha.results.report.summary import Summary, how_complete, still_open
@@ -68,7 +69,7 @@ def signed_page(summary: Summary, record: Record, names: Mapping[str, str]) -> S
         status=_status(summary, record),
         has_steps=needs_steps(summary, record),
         guests=guests,
-        results=list(map(_test, summary.results)),
+        results=[_test(row, record) for row in summary.results],
         evidence={row.name: InRun(row.run, places.of_test(row.test) if row.test else "") for row in record.classic},
         left_out=words.joined(_WORST if any(row.measured for row in summary.results) else "", summary.left_out),
         scope=_scope(summary, has_guests=bool(guests)),
@@ -134,8 +135,9 @@ def _first_limits(limits: Sequence[str]) -> Sequence[str]:
     return [*limits[: MOST_LIMITS - 1], f"{further} more limits apply, which page two lists."]
 
 
-def _test(row: result_texts.ResultRow) -> result_texts.ResultRow:
-    """Return the row with a test's word, and without an objective that it has met."""
+def _test(row: result_texts.ResultRow, record: Record) -> result_texts.ResultRow:
+    """Return the row with a test's word. A pass needs no objective, nor a note on guests that have their own lines."""
     if row.word == result_texts.PROVEN:
-        row = replace(row, objective="", claim=None)
+        is_about_guests = any(test.name == row.name and test.caveats == (Caveat.MAYBE_LATE,) for test in record.classic)
+        row = replace(row, objective="", claim=None, note="" if is_about_guests else row.note)
     return replace(row, word=result_texts.for_a_test(row.word))

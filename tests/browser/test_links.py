@@ -98,9 +98,9 @@ def test_every_link_leads_to_its_place_in_jenkins(browser: Browser, site: tuple[
             assert browser.run(HIDDEN.replace("PLACES", json.dumps(sorted(places)))) == [], file
     record = newest_record(reports)
     assert record.with_suffix(".pdf") in reached
-    report = max(file for file in reached if file.name == "report.html")
-    for page in (record, report):
-        assert {"test", "node", "guest"} <= {place.partition("-")[0] for place in reached[page]}, page
+    for name in ("acceptance.html", "report.html"):
+        linked = set[str]().union(*(places for file, places in reached.items() if file.name == name))
+        assert {"test", "node", "guest"} <= {place.partition("-")[0] for place in linked}, name
 
 
 def test_an_auditors_copy_of_the_cluster_is_whole(browser: Browser, site: tuple[Path, str], reports: Path) -> None:

@@ -20,7 +20,7 @@ _WORDS: Final[Mapping[str, tuple[str, str]]] = {
     Term.BOOT: ("its boot", "the boot of {guest}"),
     Term.OTHER_BOOTS: ("the delay by other boots", "the delay of {guest} by other boots"),
     Term.CRASH: ("its extra time after a real crash", "the extra time of {guest} after a real crash"),
-    Term.RESUME: ("its reconnection", "the reconnection of {guest}"),
+    Term.RESUME: ("its own reconnection", "the reconnection of {guest}"),
     Term.FAILBACK: ("its second boot, when its node returns", "the second boot of {guest}, when its node returns"),
 }
 """Each term as the guest's own, and as that of a guest for which it waits."""
