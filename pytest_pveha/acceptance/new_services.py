@@ -1,17 +1,14 @@
 """Compares a guest's services of today with those that it had when its boot was timed."""
 
-import re
-from collections.abc import Collection, Iterable
 from typing import Final
 
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.logbook.kinds import Services, Timed
-from pytest_pveha.terms.autostart import containers_of, units_among
+from pytest_pveha.terms.autostart import containers_of, new_among, units_among
 
 _LISTS_CONTAINERS: Final = 13
 """The first rules whose runs record a guest's containers by name."""
-_INSTANCE: Final = re.compile(r"@.*(?=\.service$)")
 
 
 def new_services(site: Evidence, sid: str) -> list[str]:
@@ -30,7 +27,7 @@ def new_services(site: Evidence, sid: str) -> list[str]:
     known = _listed(newest)
     if signed.shows_services and newest.services:  # no other gap would name what that copy has lacked
         known = {*newest.services.running, *newest.services.not_awaited}
-    return _without(today, known | _listed(signed))
+    return new_among(today, known | _listed(signed))
 
 
 def has_new_service_since(site: Evidence, sid: str, run: SourceRun) -> bool:
@@ -39,7 +36,7 @@ def has_new_service_since(site: Evidence, sid: str, run: SourceRun) -> bool:
     if not gained:
         return False
     if then := _listed(run.entry.times.boots.get(sid)):
-        return bool(_without(gained, then))
+        return bool(new_among(gained, then))
     listed_in = _listed_in(site, sid)
     return listed_in is not None and run.folder < listed_in.folder
 
@@ -54,9 +51,3 @@ def _listed(boot: Timed | None) -> set[str]:
     names = {*seen.running, *seen.stopped, *seen.newer, *seen.unseen, *seen.not_awaited}
     was_read = units_among(names) or containers_of("Docker", names)  # Docker is asked without systemd too
     return names.union(seen.failed_units) if was_read else set()
-
-
-def _without(names: Iterable[str], known: Collection[str]) -> list[str]:
-    """Return the names that aren't known. All instances of a template count as one service."""
-    templates = {_INSTANCE.sub("@", name) for name in known}
-    return sorted(name for name in names if _INSTANCE.sub("@", name) not in templates)

@@ -30,7 +30,7 @@ from pytest_pveha.logbook.kinds import (
     SharedBoot,
     Timed,
 )
-from pytest_pveha.terms.autostart import port_name
+from pytest_pveha.terms.autostart import containers_among, new_among, port_name, units_among
 from pytest_pveha.terms.boot_settings import BOOT_STORAGE, boot_storage, changed_settings
 from pytest_pveha.terms.crashed_disks import mount_wait, without_mounts
 from pytest_pveha.terms.expectations import BOOTED, COPY_BOOTS, COPY_RUNS, copy_state, system_state
@@ -43,6 +43,8 @@ NETWORK_WAIT: Final = 120.0
 """Seconds that a copy may lose because it lacks its network: the default of systemd-networkd-wait-online(8)."""
 SLOW_TEST_GUEST: Final = 120.0
 """Seconds beyond which a test guest's boot shows that something delays crashed guests. It usually needs a few."""
+_NO_SERVICES: Final = (".socket", ".timer", ".path")
+_FIRST_DYNAMIC_PORT: Final = 32768
 
 
 def measured(facts: RunFacts) -> RecoveryTimes:
@@ -244,15 +246,34 @@ def _with_copies(merged: Timed, old: Timed, new: Timed) -> Timed:
     copy = new if shows_as_much else old
     shared = new.shared if changed_settings(old.settings, new.settings) else _shared_boot(old.shared, new)
     is_timed_by_old_group = shared is not None and new.group is None
+    ran_alone = set(copy.ran_alone) or _services_had(copy) if copy.lacked_alone is not None else set[str]()
+    # a copy that lacked nothing says nothing about a service that it didn't have
+    is_outgrown = copy is old and not old.lacked_alone and ran_alone and new_among(_services_run(new), ran_alone)
     return replace(
         merged,
         high=max(merged.high, shared.high) if shared else merged.high,
-        lacked_alone=copy.lacked_alone,
+        lacked_alone=None if is_outgrown else copy.lacked_alone,
+        ran_alone=() if is_outgrown or ran_alone == _services_had(merged) else sorted(ran_alone),
         group=copy.group,
         not_enabled=copy.not_enabled,
         shared=shared,
         starts_together=old.starts_together if is_timed_by_old_group else new.starts_together,
     )
+
+
+def _services_run(boot: Timed) -> set[str]:
+    """Return the services and containers of a boot. Fixed ports stand for them if we couldn't look into the guest."""
+    seen = boot.services or Services()
+    if seen.from_network:
+        return {port_name("tcp", port) for port in seen.ports if port < _FIRST_DYNAMIC_PORT}
+    units = [name for name in units_among(seen.running) if not name.endswith(_NO_SERVICES)]
+    return {*units, *containers_among(seen.running)}
+
+
+def _services_had(boot: Timed) -> set[str]:
+    """Return those, and the units that may run only now and then; nothing if the boot lists no service."""
+    running = _services_run(boot)
+    return running.union(boot.services.not_awaited) if running and boot.services else running
 
 
 def _shared_boot(old: SharedBoot | None, new: Timed) -> SharedBoot | None:

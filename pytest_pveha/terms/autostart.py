@@ -4,7 +4,7 @@ A unit has its own name. That has no blank (systemd.unit(5)), and all other name
 """
 
 import shlex
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 
 def port_name(protocol: str, port: int) -> str:
@@ -69,3 +69,14 @@ def containers_of(engine: str, names: Collection[str]) -> list[str]:
 
 def _after(prefix: str, names: Collection[str]) -> list[str]:
     return sorted(name.removeprefix(prefix) for name in names if name.startswith(prefix))
+
+
+def new_among(names: Iterable[str], known: Iterable[str]) -> list[str]:
+    """Return the names that aren't known. All instances of a template count as one service."""
+    templates = set(map(_template_of, known))
+    return sorted(name for name in names if _template_of(name) not in templates)
+
+
+def _template_of(name: str) -> str:
+    template, at, _ = name.partition("@")
+    return f"{template}@.service" if at and name.endswith(".service") else name

@@ -259,6 +259,8 @@ class Timed(Shape):
     lacked_alone: Omitted[Sequence[str] | None] = None
     """What its newest restored copy didn't offer, which reaches no other machine; None if no copy was compared. A
     restart beside its running neighbours doesn't change that."""
+    ran_alone: Omitted[Sequence[str]] = ()
+    """The services that this copy had, if ``services`` are those of another boot and differ."""
     group: Omitted[GroupBoot | None] = None
     """What that copy has shown in its group. A restart doesn't change that either."""
     not_enabled: Omitted[Sequence[str]] = ()

@@ -93,6 +93,28 @@ def test_needs_outlast_a_restart_and_a_copy_that_was_not_compared() -> None:
     assert merged(needy, copy()).group == copy().group
 
 
+def running(boot: Timed, *names: str) -> Timed:
+    return replace(boot, services=replace(WHOLE, running=["ssh.service", *names]))
+
+
+@pytest.mark.parametrize(
+    ("boots", "in_time"),
+    [
+        pytest.param([running(copy()), running(restart(), "a.service")], InTime.UNKNOWN, id="a new service"),
+        pytest.param([running(copy()), running(restart(), "Docker container a")], InTime.UNKNOWN, id="a container"),
+        pytest.param([running(copy()), running(restart(), "a.timer", "UDP port 53")], InTime.YES, id="no service"),
+        pytest.param([running(restart(), "a.service"), running(copy())], InTime.YES, id="a removed service"),
+        pytest.param(
+            [running(restart()), running(copy(), "a.service"), running(restart(), "a.service")],
+            InTime.YES,
+            id="a later copy had it",
+        ),
+    ],
+)
+def test_a_copy_vouches_only_for_the_services_that_it_ran(boots: list[Timed], in_time: InTime) -> None:
+    assert shop(guest(SHOP, merged(*boots))).in_time is in_time
+
+
 def test_a_guest_is_back_after_all_that_it_needs_through_others() -> None:
     chain = guest(SHOP, copy(needs=[DB], resumes=7)), guest(DB, copy(30, needs=[DNS], resumes=11))
     assert shop(*chain, guest(DNS, copy(100), waits=46)).latest == 205 + 46 + 100 + 11 + 7
