@@ -1,7 +1,7 @@
 """Follows a boot until the guest offers what it offered before. That is later than its agent responds."""
 
 import re
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache
@@ -11,7 +11,7 @@ from pytest_pveha.base.clock import SECOND
 from pytest_pveha.base.errors import AuthRefused, CantTell, NotMet
 from pytest_pveha.handles.guests import guest_system
 from pytest_pveha.handles.guests.agent import NO_AGENT, AgentAway, AgentForbids, CannotRun, Inside
-from pytest_pveha.handles.guests.guest_containers import container_names
+from pytest_pveha.handles.guests.guest_containers import container_states
 from pytest_pveha.handles.guests.guest_sockets import TCP, Listening, linux_sockets, windows_sockets
 from pytest_pveha.handles.guests.guest_units import State, Unit, systemd_units, windows_services
 from pytest_pveha.handles.network.offered_ports import NOTICES_WITHIN, Reached
@@ -281,13 +281,14 @@ class BootWatch:
         return units
 
     def _compare(self, units: dict[str, Unit] | None, listening: Listening, *, is_compared: bool) -> None:
-        found = self._with_units(units)
+        containers = None
         has_no_systemd = self._offer.idle_units is None
         if self._offer.named_containers and (units is not None or has_no_systemd):
             inside = self._observer.site.inside(self._sid, self.node)
             had_dockerd = bool(containers_of("Docker", self._offer.named_containers))
-            running = container_names(inside, self._clock.deadline(GUEST_TIMEOUT), units or {}, has_dockerd=had_dockerd)
-            found.add_containers(self._offer, running, of_copy=self._copy is not None)
+            deadline = self._clock.deadline(GUEST_TIMEOUT)
+            containers = container_states(inside, deadline, units or {}, has_dockerd=had_dockerd)
+        found = self._with_units(units, containers)
         if is_compared:
             found.add_sockets(self._offer, listening, cache(self._read_addresses))
         else:
@@ -299,14 +300,17 @@ class BootWatch:
             if responding:
                 self._advanced_at = self._clock.now().mono
 
-    def _with_units(self, units: dict[str, Unit] | None) -> Comparison:
-        """Begin a look's comparison with the guest's units; None if it doesn't tell them, or not yet."""
+    def _with_units(self, units: dict[str, Unit] | None, containers: Mapping[str, Unit] | None = None) -> Comparison:
+        """Begin a look's comparison with the guest's units and containers; None if it doesn't tell them, or not yet."""
         found = Comparison()
         if units is not None:
             found.add_units(self._offer, units, of_copy=self._copy is not None)
         elif self._offer.units:
             found.unseen.add("its units")
-        self._steadiness.note([units[name] for name in found.running] if units else [], self._clock.now().mono)
+        if containers is not None:
+            found.add_containers(self._offer, containers, of_copy=self._copy is not None)
+        services = {**(units or {}), **(containers or {})}
+        self._steadiness.note([services[name] for name in found.running], self._clock.now().mono)
         return found
 
     def _read_addresses(self) -> Addresses:
@@ -318,8 +322,8 @@ class BootWatch:
     def _note(self, found: Comparison, *, is_compared: bool) -> None:
         if is_compared and self._state not in _UNFINISHED:
             self._setup.add_to(found, self.node)
-        # ``Steadiness`` times the units, because one that crashes comes back again and again
-        if not found.back - self._offer.units <= self._last.back:
+        # ``Steadiness`` times the units and containers, because one that crashes comes back again and again
+        if not found.back - self._offer.units - self._offer.named_containers <= self._last.back:
             self._advanced_at = self._clock.now().mono
         if found.closed:
             self._closed_at = self._looked_at - (round(NOTICES_WITHIN * SECOND) if self._awaited else 0)

@@ -111,10 +111,10 @@ class Comparison:
             has_all = running_containers(units.values()) >= offer.containers
             (self.optional if has_all else self.unseen).add("all its containers")
 
-    def add_containers(self, offer: Offer, running: Collection[str], *, of_copy: bool) -> None:
+    def add_containers(self, offer: Offer, containers: Mapping[str, Unit], *, of_copy: bool) -> None:
         for name in offer.named_containers:
-            if name in running:
-                self.running.add(name)
+            if name in containers:
+                (self.running if containers[name].state is State.RUNNING else self.stopped).add(name)
             elif of_copy and name not in offer.not_enabled:  # it may be newer than the backup
                 self.unseen.add(name)
             else:

@@ -23,7 +23,11 @@ DOCKER_UNITS: Final = {"docker.service": "docker", "snap.docker.dockerd.service"
 _PODMAN: Final = "podman"
 _PODMAN_RESTART: Final = "podman-restart.service"
 _PODMAN_SCOPE = re.compile(r"libpod-[0-9a-f]{64}\.scope")
-_FIELDS: Final = (".Name", ".Path", ".Args", ".Config.Image", ".HostConfig.RestartPolicy.Name", ".Config.Labels")
+_FIELDS: Final = (
+    ".Name", ".Path", ".Args", ".Config.Image", ".HostConfig.RestartPolicy.Name", ".Config.Labels",
+    ".State.Status", ".State.StartedAt", ".RestartCount",
+)  # fmt: skip
+_RUNNING: Final = "running"
 _FORMAT: Final = "[" + ",".join("{{json " + field + "}}" for field in _FIELDS) + "]"
 _LASTING_POLICIES: Final = ("always", "unless-stopped")
 _SHELLS: Final = frozenset({"sh", "ash", "bash", "dash", "zsh", "fish"})
@@ -50,6 +54,11 @@ class _Container(NamedTuple):
     image: str
     policy: str
     labels: Mapping[str, str] | None
+    status: str = _RUNNING
+    started_at: str = ""
+    restarts: int = 0
+    is_young: bool = False
+    """Whether it has run for less than a minute."""
 
 
 class _Service(NamedTuple):
@@ -59,12 +68,17 @@ class _Service(NamedTuple):
     folder: str
 
 
-def container_names(inside: Inside, deadline: Deadline, units: Mapping[str, Unit], *, has_dockerd: bool) -> set[str]:
-    """Return the running containers, such as ``Docker container web``."""
-    names = set()
+def container_states(
+    inside: Inside, deadline: Deadline, units: Mapping[str, Unit], *, has_dockerd: bool
+) -> dict[str, Unit]:
+    """Return the containers that run or are being restarted, by names such as ``Docker container web``."""
+    states = {}
     for client in _clients(units, has_dockerd=has_dockerd):
-        names |= {_full_name(client, name) for name in _running(inside, deadline, client)}
-    return names
+        for container in _inspected(inside, deadline, client):
+            name = _full_name(client, container.name)
+            state = State.RUNNING if container.status == _RUNNING else State.CHANGING
+            states[name] = Unit(name, state, process=container.started_at, restarts=container.restarts)
+    return states
 
 
 def container_starts(
@@ -73,7 +87,7 @@ def container_starts(
     """Return what would start each running container after a boot. Those of rootless engines aren't listed."""
     starts = {}
     for client in _clients(units, has_dockerd=has_dockerd):
-        containers = list(_inspected(inside, deadline, client))
+        containers = list(filter(_stays, _inspected(inside, deadline, client)))
         lacks_policy = any(container.policy not in _LASTING_POLICIES for container in containers)
         services = _services(inside, deadline, units) if lacks_policy or client == _PODMAN else []
         obeys_policies = client != _PODMAN or any(service.name == _PODMAN_RESTART for service in services)
@@ -102,14 +116,21 @@ def _full_name(client: str, name: str) -> str:
     return container_name("Podman" if client == _PODMAN else "Docker", name)
 
 
-def _running(inside: Inside, deadline: Deadline, client: str) -> list[str]:
+def _stays(container: _Container) -> bool:
+    """Return whether it runs, and isn't restarted again and again. No boot has to bring back one that is."""
+    return container.status == _RUNNING and not (container.restarts and container.is_young)
+
+
+def _listed(inside: Inside, deadline: Deadline, client: str) -> dict[str, str]:
+    """Return each container's status, such as ``Up 5 seconds``. Docker also lists those that it is restarting."""
     with suppress(CannotRun, ProgramFailed):  # their scopes are still counted
-        return output_of(inside, deadline, client, "ps", "--format", "{{.Names}}").split()
-    return []
+        lines = output_of(inside, deadline, client, "ps", "--format", "{{.Names}} {{.Status}}").splitlines()
+        return {name: status for name, _, status in (line.partition(" ") for line in lines) if name}
+    return {}
 
 
 def _inspected(inside: Inside, deadline: Deadline, client: str) -> Iterator[_Container]:
-    names = _running(inside, deadline, client)
+    names = _listed(inside, deadline, client)
     if not names:
         return
     # the exit code is 1 if one of them has just ended
@@ -117,7 +138,8 @@ def _inspected(inside: Inside, deadline: Deadline, client: str) -> Iterator[_Con
     for line in shown.splitlines():
         with suppress(ValueError, TypeError):  # a warning of the client
             container = _Container(*json.loads(line))
-            yield container._replace(name=container.name.removeprefix("/"))
+            name = container.name.removeprefix("/")
+            yield container._replace(name=name, is_young="second" in names.get(name, ""))
 
 
 def _services(inside: Inside, deadline: Deadline, units: Mapping[str, Unit]) -> list[_Service]:

@@ -106,8 +106,11 @@ def named_at_boot(world: Core, guest: Guest, names: Sequence[str]) -> str:
 
 
 def inspect_containers(world: Core, guest: Guest) -> str:
-    """Return what our template prints: each container's name, program, arguments, image, policy and labels."""
-    rows = [[f"/{name}", "/app", [], "app:1", policy, {}] for name, policy in containers(world, guest).items()]
+    """Return what our template prints: each container's name, program, arguments, image, policy, labels and state."""
+    rows: list[list[object]] = []
+    for name, one in containers(world, guest).items():
+        state = [one.status, f"start {one.restarts}", one.restarts]
+        rows.append([f"/{name}", "/app", [], "app:1", one.policy, {}, *state])
     return "".join(f"{json.dumps(row)}\n" for row in rows)
 
 

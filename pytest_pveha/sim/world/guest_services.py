@@ -39,6 +39,13 @@ class Unit:
 
 
 @dataclass(frozen=True, slots=True)
+class Container:
+    policy: str
+    status: str = "running"
+    restarts: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class Socket:
     port: int
     owner: str = ""
@@ -120,14 +127,24 @@ def units(world: Core, guest: Guest) -> list[Unit]:
     return list(by_name.values())
 
 
-def containers(world: Core, guest: Guest) -> dict[str, str]:
-    """Return the restart policy of each running Docker container, by its name."""
-    policies = {}
+def containers(world: Core, guest: Guest) -> dict[str, Container]:
+    """Return the Docker containers that run or are being restarted, by their names."""
+    found = {}
     for service in guest.spec.services if has_booted(world, guest) else ():
         if service.held_by == "docker" and was_started(_process(guest), service):
             has_policy = service.starts not in ("by hand", *_IN_A_SESSION)
-            policies[_name_of(world, guest, service).removesuffix(".service")] = "always" if has_policy else "no"
-    return policies
+            container = Container("always" if has_policy else "no")
+            if service.starts == "crashes" and not _process(guest).is_from_before:
+                restarts, is_up = _crash_loop(world, _process(guest))
+                container = replace(container, status="running" if is_up else "restarting", restarts=restarts)
+            found[_name_of(world, guest, service).removesuffix(".service")] = container
+    return found
+
+
+def _crash_loop(world: Core, process: GuestProcess) -> tuple[int, bool]:
+    """Return how often a service that crashes was restarted, and whether it runs now."""
+    restarts, since_start = divmod(max(0.0, _age(world, process) - process.boot_seconds), CRASH_CYCLE)
+    return int(restarts), since_start < CRASH_CYCLE - 1
 
 
 def enable(world: Core, guest: Guest, names: Sequence[str]) -> list[str]:
@@ -172,9 +189,8 @@ def _units_of(world: Core, guest: Guest, service: GuestServiceSpec) -> Iterator[
     elif service in process.services.given_up:
         yield replace(unit, state="failed failed")
     elif service.starts == "crashes" and not process.is_from_before:
-        restarts, since_start = divmod(max(0.0, _age(world, process) - process.boot_seconds), CRASH_CYCLE)
-        state = "active running" if since_start < CRASH_CYCLE - 1 else "activating auto-restart"
-        yield replace(unit, state=state, restarts=int(restarts))
+        restarts, is_up = _crash_loop(world, process)
+        yield replace(unit, state="active running" if is_up else "activating auto-restart", restarts=restarts)
     else:
         yield unit
 

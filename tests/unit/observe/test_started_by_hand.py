@@ -175,6 +175,21 @@ def test_a_container_needs_a_policy_or_a_unit(engine: str, container: dict, serv
     assert offered(replies).would_stay_down == ({f"{client.title()} container web"} if stays_down else set())
 
 
+@pytest.mark.parametrize(
+    ("listed", "status", "is_expected"),
+    [("Up 3 days", "running", True), ("Up 4 seconds", "running", False), ("Restarting (1)", "restarting", False)],
+)
+def test_no_boot_must_bring_back_a_container_that_crashes_already(listed: str, status: str, is_expected: bool) -> None:
+    replies = {
+        "systemctl list-units": f"{DOCKER} loaded active running Engine\n",
+        "grep -hE": "local_address\n",
+        "systemctl show": f"Id={DOCKER}\nWantedBy=multi-user.target\n",
+        "docker ps": f"web {listed}\n",
+        "docker container": json.dumps(["/web", "/app", [], "shop:1", "always", {}, status, "", 7]),
+    }
+    assert bool(offered(replies).named_containers) is is_expected
+
+
 def test_a_restart_policy_needs_a_docker_that_starts_at_boot() -> None:
     replies = {
         "grep -hE": "local_address\n",

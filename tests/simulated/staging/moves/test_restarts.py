@@ -86,8 +86,9 @@ WINDOWS = {"settings": [("ostype", "win11")]}
         ({"port": 50000, "starts": "fails"}, {}, ["service-50000.service"]),
         ({"port": 50000, "needs": "vm:999"}, {}, ["the port of service-50000.service"]),
         ({"port": 0, "held_by": "docker", "starts": "fails"}, {}, ["Docker container worker"]),
+        ({"port": 0, "held_by": "docker", "starts": "crashes"}, {}, ["Docker container worker"]),
     ],
-    ids=["UDP", "crash loop", "on Windows", "loopback", "high port", "only the high port", "Docker worker"],
+    ids=["UDP", "crash loop", "on Windows", "loopback", "high port", "only the high port", "Docker", "Docker's loop"],
 )
 def test_a_service_that_doesnt_serve_again_is_named(service: dict, system: dict, missing: list[str]) -> None:
     night = Night(guest(110, ha=True, services=[service], **system), blocks=RESTART)
