@@ -184,6 +184,15 @@ class Guests(tuple[Guest, ...]):
             return bool(self._called(guest))
         return super().__contains__(guest)
 
+    def keys(self) -> tuple[str, ...]:
+        return self.sids
+
+    def values(self) -> Guests:
+        return self
+
+    def items(self) -> tuple[tuple[str, Guest], ...]:
+        return tuple(zip(self.sids, self, strict=True))
+
     def _called(self, id_or_name: str) -> list[Guest]:
         if id_or_name in self._by_sid:
             return [self._by_sid[id_or_name]]

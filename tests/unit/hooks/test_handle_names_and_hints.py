@@ -132,3 +132,9 @@ def test_a_guessed_method_points_to_what_exists(guess: str, expected: str) -> No
 def test_each_fault_that_is_advised_exists() -> None:
     assert catalogue.by_kind()
     assert [call for call in {**OF_NODES, **OF_PDUS, **OF_GUESTS} if not hasattr(Faults, call.split("(")[0])] == []
+
+
+def test_guests_have_the_views_of_a_mapping() -> None:
+    web = Guest("vm:100", "", None, ())
+    guests = Guests([web])
+    assert (list(guests.keys()), list(guests.values()), dict(guests.items())) == (["vm:100"], [web], {"vm:100": web})
