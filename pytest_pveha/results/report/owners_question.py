@@ -268,7 +268,8 @@ def _conditions(site: KnownSite, proven: Sequence[_Proven]) -> Iterator[str]:
     if needing := [guest for guest in forecasts if guest.outlook.outside_needs]:
         machines = sorted(set[str]().union(*(guest.outlook.outside_needs for guest in needing)))
         who = listed([names[guest.sid] for guest in needing], _MOST_LIMITED)
-        yield f"For {who}, the time holds only while {listed(machines, _MOST_LIMITED)} can be reached."
+        needed = listed(machines, _MOST_LIMITED)
+        yield f"For {who}, the time holds only while {needed} can be reached and nothing else is needed."
     if vouched := [names[guest.sid] for guest in forecasts if guest.rests_on_inventory]:
         yield f"For {listed(vouched, _MOST_LIMITED)}, the time holds only if no other guest is needed."
     if apart := [names[guest.sid] for guest in forecasts if guest.needs.guests and guest.needs.gives_up]:

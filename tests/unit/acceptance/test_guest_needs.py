@@ -214,7 +214,7 @@ def test_after_the_proposed_line_a_restart_is_due_and_proves_the_guest(lab: Lab,
     assert due_steps(lab.status(guests=today()), [POWER], [POWER], NODES).nodes == ["pve1"]
     turns(lab, **answers(web={"boot": merged(lacking(unmet=[NAS]), restart()).to_json(), "expected": [130, 215]}))
     assert web(lab).state is State.PROVEN
-    assert f"For web, the time holds only while {NAS} can be reached." in lab.record()["answer"]["limits"]
+    assert f"holds only while {NAS} can be reached and nothing else is needed." in lab.record()["answer"]["limits"]
     declare(lab)
     assert web(lab).has_gap(gaps.NEEDS_MACHINE)
 
