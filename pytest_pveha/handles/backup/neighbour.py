@@ -38,6 +38,8 @@ class Heard(Reached):
     """By address: TCP SYNs and unicast UDP, without NTP, syslog, SNMP traps and replies. ARP alone doesn't count."""
     gave_way: bool = False
     """Whether the program has stopped its copy, because the node ran short of memory."""
+    asked_ports: Mapping[str, Collection[tuple[str, int]]] = field(default_factory=dict)
+    """By address: the protocols and ports of those requests, such as ``("udp", 53)``."""
 
     @property
     def shows_system(self) -> bool:
@@ -109,6 +111,9 @@ def heard(
         for address, (tries, pause, via) in reply.values["asked"].items():
             asked[address] = Request(int(tries), float(pause), str(via))
         sockets = frozenset((str(address), int(port)) for address, port in reply.values["sockets"])
-        return Heard(tuple(reply.words("addresses")), sockets, asked, reply.values["gave_way"] is True)
+        ports = {}
+        for address, pairs in reply.values["asked_ports"].items():
+            ports[address] = {(str(protocol), int(port)) for protocol, port in pairs}
+        return Heard(tuple(reply.words("addresses")), sockets, asked, reply.values["gave_way"] is True, ports)
     except ValueError, TypeError, KeyError, AttributeError:
         raise ProtocolError(f"{reply.where} printed no report") from None

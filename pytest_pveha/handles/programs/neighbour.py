@@ -128,6 +128,7 @@ class Neighbour:
             "addresses": [str(ip_address(host.address)) for nic in self._nics for host in nic.targets()],
             "sockets": [[str(ip_address(address)), port] for address, port in sorted(sockets)],
             "asked": asked,
+            "asked_ports": {str(ip_address(address)): sorted(one.ports) for address, one in self._peers.asked.items()},
             "gave_way": self._room.gave_way,
         }
 

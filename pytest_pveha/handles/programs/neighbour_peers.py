@@ -10,7 +10,7 @@ import struct
 import time
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from ipaddress import ip_address
 from typing import Any
 
@@ -30,6 +30,7 @@ from pytest_pveha.handles.programs.neighbour_packets import (
 NEVER_NEEDED = {(UDP, 123), (UDP, 162), (UDP, 514), (TCP, 514), (TCP, 601), (TCP, 6514)}
 """NTP, SNMP traps and syslog."""
 MOST_ASKED = 1024
+MOST_PORTS = 64
 MOST_FLOWS = 16384
 MOST_CALLERS = 256
 BATCH = 64
@@ -67,6 +68,7 @@ class Asked:
     pause: float = 0.0
     via: bytes = b""
     was_handed_on: bool = False
+    ports: set[tuple[str, int]] = field(default_factory=set)
 
 
 class Peers:
@@ -120,6 +122,8 @@ class Peers:
         asked = self.asked.setdefault(packet.target, Asked(now))
         if not asked.was_handed_on:
             asked.pause = max(asked.pause, now - asked.last)
+        if len(asked.ports) < MOST_PORTS:
+            asked.ports.add(("tcp" if packet.is_syn else "udp", packet.port))
         asked.tries += 1
         asked.last = now
         asked.via = via or asked.via

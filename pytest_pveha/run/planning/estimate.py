@@ -5,10 +5,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
+from pytest_pveha.observe.offer_comparison import STEADY
 from pytest_pveha.run.plan import PlanScene, usual_time
 from pytest_pveha.run.planning.pace import MARKED_RESTORE, VM_RESTART, Pace
 from pytest_pveha.run.planning.planned_tests import has_work, injecting_tests
 from pytest_pveha.run.selection.suite_test import Pin, SuiteTest, event_of
+from pytest_pveha.scenario.copy_groups.holds import latest_start
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range
 from pytest_pveha.terms.pytest_ids import plain
@@ -101,8 +103,9 @@ def estimate(
     seconds_at_usual_pace = []
     for test in injecting_tests(destructive, scene):
         nodes = targets.get(test.id, ()) if test.role else ()
-        seconds_by_event[event_of(test)] = seconds_of(test, known, pace, nodes)
-        seconds_at_usual_pace.append(seconds_of(test, known, Pace()))
+        watch = 0.0 if plain(event_of(test)) in known else _watch_for_requests(test, scene)
+        seconds_by_event[event_of(test)] = seconds_of(test, known, pace, nodes) + watch
+        seconds_at_usual_pace.append(seconds_of(test, known, Pace()) + watch)
     total_at_usual_pace = sum(seconds_at_usual_pace)
     if destructive:  # the first test also creates the test guests
         seconds_by_event[event_of(destructive[0])] += pace.setup
@@ -119,6 +122,14 @@ def estimate(
         added=total - total_at_usual_pace,
         each=seconds_by_event,
     )
+
+
+def _watch_for_requests(test: SuiteTest, scene: PlanScene) -> float:
+    """Return for a group's first test how long its copies run on, because a failover may start one guest late."""
+    if len(test.group) < 2 or test is not test.group[0]:
+        return 0.0
+    outlooks = filter(None, (scene.outlooks.get(member.footprint.guest) for member in test.group))
+    return max([STEADY, *map(latest_start, outlooks)]) - STEADY
 
 
 def _source_of_time(test: SuiteTest, known: Mapping[str, float]) -> Literal["history", "mark", "faults", "none"]:

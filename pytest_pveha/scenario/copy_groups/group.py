@@ -16,6 +16,7 @@ from pytest_pveha.observe.concurrent_waits import Steps, side_by_side
 from pytest_pveha.observe.copies import RestoredCopy
 from pytest_pveha.readiness.backups import verified
 from pytest_pveha.scenario.copy_groups.group_capacity import Room, best_company, node_for
+from pytest_pveha.scenario.copy_groups.holds import longest_absence
 from pytest_pveha.scenario.copy_groups.member import Member
 from pytest_pveha.scenario.copy_groups.needs import Needs
 from pytest_pveha.scenario.copy_groups.restore_speed import AT_ONCE, RestoreSpeed
@@ -78,6 +79,7 @@ class _Group:
         self._started: list[Member] = []
         """Those that were started at once, and aren't checked yet."""
         self._boot_ends: dict[str, int] = {}
+        self._boot_seconds: dict[str, float] = {}
         self._loads: dict[str, BootLoad] = {}
         self._wanted_size = 0
         """How many copies should start at once; 0 once they have."""
@@ -99,6 +101,7 @@ class _Group:
             self._restore(members, node)
             members = [member for member in members if member.sid in self._members]
             self._start_at_once(members, self._restore_company(members, neighbours))
+            self._await_late_requests(neighbours)
             self._needs.hold_those_that_ask(self._started)
             self._settle_in_turns()
             for member in list(self._started):
@@ -193,10 +196,21 @@ class _Group:
         self._boot_ends = {member.sid: member.first_wait_ended for member in self._started}
         boots = {member.sid: member.first_boot for member in (*self._started, *company) if member.is_there}
         self._boot_ends = dict.fromkeys(boots, self._observer.site.clock.now().mono) | self._boot_ends
+        self._boot_seconds = {sid: (ended - began) / SECOND for sid, (began, ended) in boots.items()}
         if self._terms.starts_together:
             self._loads = loads_of(boots)
         for member in company:
             self._drop(member)
+
+    def _await_late_requests(self, neighbours: Sequence[Guest]) -> None:
+        """Let each copy that has come up run for as long as its neighbours may be away. It may ask for one by then."""
+        waits = []
+        for member in self._started:
+            others = [guest.sid for guest in neighbours if guest.sid != member.sid]
+            if others and member.is_there and member.copy.has_neighbour and not member.lacks_a_service:
+                seconds = longest_absence(self._observer.outlook, others, self._boot_seconds)
+                waits.append(member.by_itself(member.keep_running(seconds)))
+        side_by_side(self._observer, waits)
 
     def _start(self, members: Sequence[Member], company: Sequence[Member] = ()) -> list[Member]:
         restored = [member for member in members if member.is_there]

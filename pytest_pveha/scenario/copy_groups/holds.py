@@ -1,13 +1,33 @@
-"""How long a copy must do without a further layer of its needs, once it has shown that it waits for the first."""
+"""How long a copy must do without other guests: before its first request, and for a further layer of its needs."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from pytest_pveha.judge.recovery import GuestRecovery, with_needs, with_neighbours
 from pytest_pveha.logbook.kinds import GroupBoot, GuestOutlook, OutlookLine, Timed
+from pytest_pveha.terms import ha_timers
 
 _SLOWER: Final = 2.0
 """How much slower than now a needed guest may boot, before the record asks for a longer hold."""
+
+
+def latest_start(guest: GuestOutlook) -> float:
+    """Return the most seconds by which the guest's boot begins later than that of another guest of its lost node."""
+    return ha_timers.STARTED[1] + guest.waits
+
+
+def longest_absence(outlook: OutlookLine, sids: Iterable[str], boots: Mapping[str, float]) -> float:
+    """Return for how many seconds these guests may be away after a failover has started a neighbour.
+
+    Args:
+        boots: the seconds in which copies have just booted.
+    """
+    absences = [0.0]
+    for sid in sids:
+        earlier = outlook.earlier.boots.get(sid)
+        earlier_boot = earlier.high if earlier and earlier.can_prove else 0.0
+        absences.append(latest_start(outlook.guests.get(sid, GuestOutlook())) + boots.get(sid, earlier_boot))
+    return max(absences)
 
 
 def longest_wait(outlook: OutlookLine, sid: str, boots: Mapping[str, float]) -> float:

@@ -81,6 +81,8 @@ class Member(OneCopy):
         self.watch: BootWatch | None = None
         """The newest; None if its boot isn't followed."""
         self.first_wait_ended = 0
+        self.back_again_at = 0
+        """When its services were back in ``boot_aside``; 0 if they weren't."""
         self._queued = self._first_ports_at = 0
         self._starts: list[_Start] = []
 
@@ -165,6 +167,22 @@ class Member(OneCopy):
         if self.watch and self.watch.services and self.watch.services.ports:
             self._first_ports_at = self.first_wait_ended
 
+    def keep_running(self, seconds: float) -> Steps[None]:
+        """Wait until the copy has run for so many seconds, or for its hold if that is shorter."""
+        has_run = (self._clock.now().mono - self.started_at) / SECOND
+        left = min(seconds, self.hold, self.copy.patience) - has_run
+        if left <= 0:
+            return
+        end = self._clock.deadline(left)
+
+        def ask(_: Observer) -> Answer:
+            return yes("it has") if end.expired() else no(f"we watch whom the copy of {self.sid} asks for")
+
+        with self._telling_its_end():
+            self._expect_end(left)
+            limit = left + self.copy.patience
+            yield from self.wait_for(Condition(f"the copy of {self.sid} has run long enough", ask, limit=limit))
+
     def compare_after_its_hold(self) -> Steps[None]:
         """Compare the copy's services again after its hold, because one may fail only when its connection times out."""
         watch = self.watch
@@ -193,6 +211,17 @@ class Member(OneCopy):
         except NotMet as error:
             raise CantTell(f"the copy of {self.sid} boots a second time", 0.0, error.last_seen) from None
         yield from self.follow(until_help)
+
+    def boot_aside(self) -> Steps[None]:
+        """Restart the copy only to see when it is back. Its earlier boot stays the one that counts."""
+        watch = self.watch
+        starts = len(self._starts)
+        self.back_again_at = 0
+        yield from self.restart(lambda _: inf)
+        if self.watch is not None and self.watch.answer.verdict == "yes":
+            self.back_again_at = self.watch.at
+        self.watch = watch
+        del self._starts[starts:]
 
     def stop(self) -> Steps[None]:
         """Stop the checked copy if it still has our tag. If that fails, its removal tries again."""

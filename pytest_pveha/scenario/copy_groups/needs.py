@@ -12,6 +12,7 @@ after a name lookup, we still see whether it waits for those.
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from itertools import chain
 from math import inf
 from typing import Final, NamedTuple
 
@@ -34,6 +35,8 @@ _NEXT_TRY: Final = 60.0
 _RESUMES: Final = 120.0
 """Seconds beyond two of its pauses in which a copy may resume, before it also gets what it asks for less often."""
 _SHORTEST_PAUSE: Final = 1.0
+_BY_BOTH_PROTOCOLS: Final = frozenset({53, 88, 389, 464})
+"""The ports on which one program serves both TCP and UDP: DNS, Kerberos, LDAP and kpasswd."""
 
 
 class _Reaction(NamedTuple):
@@ -163,7 +166,8 @@ class Needs:
                 break
         # the hold has hidden how long these boot by themselves
         waiting = [member for member in self._members.values() if self._has_waited(member) and not member.is_needed]
-        self._take(member.by_itself(member.restart(lambda _: inf)) for member in waiting)
+        self._time_unseen_services(waiting)
+        self._take(member.by_itself(member.restart(lambda _: inf)) for member in waiting if member.is_there)
 
     def result(self, member: Member, copies: int) -> GroupBoot:
         """Return what the copy has shown, among so many that were started at once."""
@@ -214,6 +218,38 @@ class Needs:
         if story.had_failed or min(first_asked) <= story.connected_at or max(first_asked) > story.restarted_at:
             return _Reaction()
         return _Reaction(resumes=max(_SHORTEST_PAUSE, *(story.pause_before[address] for address in unreached)))
+
+    # --- services that a need's boot hasn't timed
+
+    def _time_unseen_services(self, waiting: Iterable[Member]) -> None:
+        """Boot these copies again together with such needs, and count what follows the needs' boots as resuming."""
+        untimed = {member: needs for member in waiting if (needs := self._untimed_needs(member))}
+        booting = dict.fromkeys(chain(untimed, *untimed.values()))
+        self._take(member.by_itself(member.boot_aside()) for member in booting)
+        for member, needs in untimed.items():
+            story = self._story(member)
+            for need in needs:
+                assert member.watch is not None
+                assert need.watch is not None
+                later = member.watch.at - need.watch.at  # that includes the hold, so it is only a bound
+                if member.back_again_at and need.back_again_at:
+                    later = member.back_again_at - need.back_again_at
+                story.resumes = max(story.resumes, later / SECOND + story.pause)
+
+    def _untimed_needs(self, member: Member) -> list[Member]:
+        """Return its needs of which we see only TCP ports, if it has asked them for another port."""
+        asked_ports = member.heard().asked_ports
+        needs = []
+        for address, sid in self._story(member).peers.items():
+            need = self._members[sid]
+            services = need.watch.services if need.is_there and need.watch else None
+            if services is None or need.lacks_a_service or need.copy.offer.is_from_inside:
+                continue
+            timed = {("tcp", port) for port in services.ports}
+            timed.update(("udp", port) for port in _BY_BOTH_PROTOCOLS.intersection(services.ports))
+            if not timed.issuperset(asked_ports.get(address, ())):
+                needs.append(need)
+        return needs
 
     # --- the two kinds of round
 

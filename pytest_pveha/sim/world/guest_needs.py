@@ -72,10 +72,20 @@ class GuestNeeds:
         is_guest = need.startswith(("vm:", "ct:"))
         if neighbour := bridges.neighbour_of(self._world, guest):
             address = self._world.network.guest_address(int(need[3:])) if is_guest else need
-            return self._asks_through(neighbour, guest, address, serves)
+            is_served = self._asks_through(neighbour, guest, address, serves)
+            neighbour.asked[address].ports |= {("udp", _DNS)} if serves == self._resolves else self._ports_of(need)
+            return is_served
         if not is_guest:
             return not guest.content or _REAL in self._networks(guest)
         return any(serves(other) and self._reaches(guest, other) for other in self._playing(guest, need))
+
+    def _ports_of(self, need: str) -> set[tuple[str, int]]:
+        """Return the ports of the further services that a needed guest has."""
+        ports: set[tuple[str, int]] = set()
+        for guest in self._world.guests.values():
+            if guest.sid == need:
+                ports.update((service.protocol, service.port) for service in guest.spec.services if service.port)
+        return ports
 
     def _asks_through(self, neighbour: Neighbour, copy: Guest, address: str, serves: Callable[[Guest], bool]) -> bool:
         """Note a copy's request as the program in its closed network does, and hand it to the connected copy."""

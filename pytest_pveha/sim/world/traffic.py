@@ -47,6 +47,7 @@ class Asked:
     pause: float = 0.0
     """The longest seconds between two tries, until one was handed on."""
     was_handed_on: bool = False
+    ports: set[tuple[str, int]] = field(default_factory=set)
 
     def count(self, now: int) -> None:
         if not self.was_handed_on:

@@ -353,6 +353,29 @@ def test_a_worker_that_gives_up_after_its_boot_is_found():
 
 
 @pytest.mark.slow
+def test_a_copy_is_watched_for_as_long_as_a_neighbours_mount_may_take():
+    worker = {"port": 0, "needs": "ct:102", "gives_up": True, "late": 45}
+    outcome = restored(guest("vm:101") | {"services": [worker]}, guest("ct:102"), rto="5 min")
+    group = groups(outcome)["vm:101"]
+    assert (group.get("needs"), group.get("gives_up")) == (["ct:102"], True), outcome.output
+
+
+@pytest.mark.slow
+def test_a_needed_port_that_no_boot_has_timed_counts_until_its_client_is_back():
+    names = [{"port": 53}, {"port": 53, "protocol": "udp"}]
+    outcome = restored(
+        guest("vm:101", needs="vm:103"),
+        guest("vm:102", needs="vm:104"),
+        guest("vm:103", agent=False) | {"services": [{"port": 1812, "protocol": "udp", "late": 50}]},
+        guest("vm:104", agent=False) | {"services": names},
+        rto="5 min",
+    )
+    portal, wiki = (groups(outcome)[sid]["resumes"] for sid in ("vm:101", "vm:102"))
+    assert (50 <= portal < 65, wiki < 10) == (True, True), (portal, wiki)
+    assert max(boot["high"] for boot in boots(outcome).values()) < 40
+
+
+@pytest.mark.slow
 def test_a_worker_that_asks_for_more_after_the_last_port_is_noted():
     services = [{"port": 8080, "needs": "vm:102"}, {"port": 0, "needs": ["vm:102", "vm:103"]}]
     outcome = restored(guest("vm:101") | {"services": services}, guest("vm:102"), guest("vm:103"))

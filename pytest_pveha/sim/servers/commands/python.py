@@ -67,7 +67,9 @@ def _neighbour(call: Invocation) -> Result:
             accepting = set(guest_services.accepting(world, guest)) - mute
             sockets += [(own, port) for port in sorted(accepting) if any(port in tried for tried in (wanted, *swept))]
     asked = {address: [one.tries, one.pause, one.via] for address, one in bridge.neighbour.asked.items()}
-    report = {"addresses": addresses, "sockets": sockets, "asked": asked, "gave_way": bridge.neighbour.gave_way}
+    report: dict[str, object] = {"addresses": addresses, "sockets": sockets, "asked": asked}
+    report["gave_way"] = bridge.neighbour.gave_way
+    report["asked_ports"] = {address: sorted(one.ports) for address, one in bridge.neighbour.asked.items()}
     return Result(out=json.dumps(report) + "\n")
 
 
