@@ -16,10 +16,12 @@ _BEGUN: Final = "pveha-shell\n"
 _PRELUDE: Final = (
     "read -r pveha_label 2>/dev/null </proc/self/attr/current; "
     'case "$pveha_label" in *:virt_qemu_ga_t:*) systemctl --quiet is-active init.scope || exit;; esac; '
-    f"echo {_BEGUN}"
+    f'echo {_BEGUN}exec /bin/sh -c "$1"'
 )
 """SELinux may confine the agent to the domain virt_qemu_ga_t (virt_qemu_ga_selinux(8)), in which files and services
 would look missing. Such an agent must first show that it may ask systemd."""
+_SHELL: Final = ("/bin/sh", "-c", _PRELUDE, "sh")
+"""The user's line follows as one argument."""
 
 
 def run_line(inside: Inside, line: str, clock: Clock, *, logged_as: str = "") -> tuple[int, str, str]:
@@ -33,7 +35,7 @@ def run_line(inside: Inside, line: str, clock: Clock, *, logged_as: str = "") ->
     unable = f"we can't run commands in {inside.sid}"
     try:
         with transcript.private(f"in {inside.sid}: {logged_as or line}"):
-            ran = inside.run(clock.deadline(PER_LINE), "/bin/sh", "-c", _PRELUDE + line)
+            ran = inside.run(clock.deadline(PER_LINE), *_SHELL, line)
     except AgentAway as error:
         why = "it has no guest agent" if NO_AGENT in str(error) else error.reason
         raise ProtocolError(f"{unable}: {why}") from None

@@ -141,7 +141,7 @@ class Canaries:
         if list(words[:2]) == ["perl", "-"] and given.startswith(frames.MARK):
             return self._senders.run(guest, process, words[2:])
         if words and words[0] in guest_programs.installed(self._world, guest):
-            if words[0] == "/bin/sh" and guest_shell.MARK in words[-1]:
+            if words[0] == "/bin/sh" and any(guest_shell.MARK in word for word in words):
                 return self._shells.run(guest, words[-1])
             return guest_programs.run(self._world, guest, words)
         return 127, "", f'lxc-attach: No such file or directory - Failed to exec "{words[0] if words else ""}"\n'

@@ -33,9 +33,9 @@ class GuestShells:
         if forgotten:
             self._drop(guest, now - round(forgotten * SECOND), now)
 
-    def run(self, guest: Guest, script: str) -> tuple[int, str, str]:
-        """Run the line that follows ``MARK``; return its status, output and errors."""
-        status, output, errors = self._line(guest, script.partition(MARK)[2])
+    def run(self, guest: Guest, line: str) -> tuple[int, str, str]:
+        """Run a user's line; return its status, output and errors."""
+        status, output, errors = self._line(guest, line)
         return status, MARK + output, errors
 
     def _line(self, guest: Guest, line: str) -> tuple[int, str, str]:

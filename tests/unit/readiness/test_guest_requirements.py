@@ -82,9 +82,9 @@ def asked(config: dict[str, str], *nodes: Node, strict: str = "", lxc: tuple[str
         processor=lambda node: PROCESSORS[node],
         machines=lambda node: MACHINES[node],
         mapped=lambda kind: {
-            "pci": {"gpu": frozenset({"n1"})},
-            "dir": {"logs": frozenset(PROCESSORS)},
-            "usb": {"key": frozenset(PROCESSORS)},
+            "pci": {"gpu": {"n1": ["0000:01:00.0"]}},
+            "dir": {"logs": {name: ["/srv/logs"] for name in PROCESSORS}},
+            "usb": {"key": {name: ["1-2"] for name in PROCESSORS}},
         }[kind],
         broken_mappings=lambda kind, node: frozenset({"key"} if (kind, node) == ("usb", "n2") else ()),
     )
