@@ -266,7 +266,7 @@ def _failures(record: Record, grouped: bool) -> Iterator[RecordTable]:
         "What went wrong",
         {"Test": 27, RESULT: 12, "Why": 42, "Date and run": 19},
         [
-            _of_tests([_tests(record, rows), _result(rows[0]), _lines(rows[0].reason, rows[0].remark)], rows)
+            _of_tests(record, [_tests(record, rows), _result(rows[0]), _lines(rows[0].reason, rows[0].remark)], rows)
             for rows in _groups(not_accepted, grouped, lambda row: (row.verdict, row.code, row.remark))
         ],
     )
@@ -274,7 +274,7 @@ def _failures(record: Record, grouped: bool) -> Iterator[RecordTable]:
         "Earlier rejections",
         {"Test": 27, "Why": 33, "Since then": 21, "Date and run": 19},
         [
-            _of_tests([_tests(record, rows), rows[0].reason, rows[0].since], rows, counts=False)
+            _of_tests(record, [_tests(record, rows), rows[0].reason, rows[0].since], rows)
             for rows in _groups(record.earlier_rejections, grouped, lambda row: (row.code, row.since))
         ],
     )
@@ -361,7 +361,7 @@ def _passed(record: Record, passed: list[ResultRow], grouped: bool) -> Iterator[
     """Yield the rows of passed tests. Those with a fault come first."""
     for rows in sorted(_groups(passed, grouped, _remark), key=lambda rows: not rows[0].targets):
         title = _tests(record, rows, _without_promise(rows[0]))
-        yield _of_tests([title, _lines(_result(rows[0]), _remark(rows[0]))], rows)
+        yield _of_tests(record, [title, _lines(_result(rows[0]), _remark(rows[0]))], rows)
 
 
 def _without_promise(row: ResultRow) -> str:
@@ -540,10 +540,12 @@ def _of_run(cells: Sequence[str], row: OfRun) -> Row:
     return Row(cells, Links(cells={len(cells) - 1: InRun(row.run)}))
 
 
-def _of_tests(cells: Sequence[str], rows: Sequence[ResultRow], *, counts: bool = True) -> Row:
-    """Return a dated row that leads to the newest of the tests. One that ``counts`` has that test's place."""
-    place = places.of_test(rows[0].id)
-    return Row([*cells, _when(*rows)], Links(place if counts else "", {0: InRun(rows[0].run, place)}))
+def _of_tests(record: Record, cells: Sequence[str], rows: Sequence[ResultRow]) -> Row:
+    """Return a dated row that leads to the newest of the tests. Links back lead to a test's newest result."""
+    first = rows[0]
+    place = places.of_test(first.id)
+    is_newest = record.newest_results.get(first.id) is first
+    return Row([*cells, _when(*rows)], Links(place if is_newest else "", {0: InRun(first.run, place)}))
 
 
 def _groups(rows: Sequence[ResultRow], grouped: bool, alike: Callable[[ResultRow], object]) -> list[list[ResultRow]]:

@@ -4,6 +4,7 @@ import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields, is_dataclass
 from datetime import date, timedelta
+from functools import cached_property
 from math import ceil
 from typing import Any, Final, TypedDict
 
@@ -487,6 +488,11 @@ class Record:
     @property
     def forecasts(self) -> Sequence[GuestRecovery]:
         return [guest.forecast for guest in self.come_back.guests] if self.come_back else ()
+
+    @cached_property
+    def newest_results(self) -> dict[str, ResultRow]:
+        """Each test's id → its newest result that counts. A test of a role may have one for each node."""
+        return {row.id: row for row in sorted(self.results, key=lambda row: row.at or "")}
 
     def scenario_of(self, test: str) -> str:
         return self.marks.get(without_target(test), "")
