@@ -87,8 +87,8 @@ def _guests(record: Record, names: Mapping[str, str]) -> Iterator[_Guest]:
     for needed in record.completeness.of(Kind.GUEST):
         forecast = forecasts.get(needed.id)
         rto = record.rtos.get(needed.id)
-        time = forecast and GuestTime.of(forecast.row(), rto, names)
-        loss = DataLoss(needed.name, forecast and forecast.outlook.loses, record.rpos.get(needed.id))
+        time = GuestTime.of(forecast.row(), rto, names) if forecast else None
+        loss = DataLoss(needed.name, forecast.outlook.loses if forecast else None, record.rpos.get(needed.id))
         yield _Guest(needed, forecast, time, rto, loss)
 
 

@@ -128,7 +128,7 @@ def _printable_field(row: Any, name: str) -> Any:
 
 def _all_steps(steps: Sequence[NextStep]) -> RecordTable:
     """Return a row for each step and each command. An exception is no step towards a proof, so it has no number."""
-    rows = []
+    rows: list[Row] = []
     numbers = itertools.count(1)
     for step in steps:
         label = "Otherwise" if step.is_exception and rows else str(next(numbers))

@@ -302,7 +302,7 @@ class _Untested(NamedTuple):
 
 def _places_of(tests: Sequence[JudgedTest]) -> dict[str, str]:
     """Return the place of each test's details. A campaign may repeat a test, and the record cites its last turn."""
-    anchors = {}
+    anchors: dict[str, str] = {}
     for place, same in grouped(tests, lambda test: places.of_test(test.id)).items():
         *earlier, last = same
         anchors |= {test.id: f"{place}-turn-{number}" for number, test in enumerate(earlier, start=1)}
