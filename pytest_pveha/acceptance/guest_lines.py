@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from pytest_pveha.acceptance.proving.gaps import ONLY_BY_A_RESTORE
 from pytest_pveha.acceptance.record_tables import place_of
 from pytest_pveha.acceptance.stored_record import Record
 from pytest_pveha.judge.recovery import GuestRecovery
@@ -106,7 +107,8 @@ def _unproven(guests: Sequence[_Guest], names: Mapping[str, str]) -> Iterator[Gu
         late = guest.time if guest.time and guest.time.is_late else None
         is_untimed = guest.forecast is not None and guest.forecast.boot is None and not guest.forecast.outlook.why
         if is_untimed and guest.time and not late and needed.state is not State.FAILED:
-            why = "We haven't timed its boot."
+            _, _, obstacle = needed.why.partition(ONLY_BY_A_RESTORE)
+            why = words.joined("We haven't timed its boot.", words.first_sentences(obstacle.strip(), 0))
         place = places.of_guest(needed.id)
         yield GuestLine(needed.name, place, needed.state, _allowed([guest]), guest.loss, why, needed.state, late)
     if rest:

@@ -28,6 +28,7 @@ from pytest_pveha.results.report.summary import still_open, summarise
 from pytest_pveha.run.selection.waivers import in_force
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Completeness, State
+from pytest_pveha.terms.lists import listed
 
 MOST_RUNS: Final = 6
 """How many destructive runs the trend has."""
@@ -109,7 +110,10 @@ def _regression(status: Status, last_test: RunSummary) -> str:
 
 def _acceptance(status: Status) -> AcceptanceState:
     answer = owners_answer(status) or Answer()
-    open_text = still_open(Completeness(criteria(status), (), ""))
+    progress = Completeness(criteria(status), (), "")
+    open_text = still_open(progress)
+    if progress.is_complete and progress.open:
+        open_text = f"Accepted without proof: {listed([needed.label for needed in progress.open])}."
     lead, open_text, lost_data = words.clean([answer.lead, open_text, answer.lost_data])
     return AcceptanceState(status.verdict, status.is_complete, lead, open_text, answer.within, lost_data)
 

@@ -77,7 +77,7 @@ def grantor(row: ConsentRow) -> str:
     """Return who allowed a run's faults. Only a simulated site may be broken without a consent."""
     if not row.recorded:
         return "not recorded"
-    return row.granted_by or "nobody (no consent)"
+    return row.granted_by or "nobody (a simulation needs no consent)"
 
 
 def _as_test(row: ResultRow) -> JudgedTest:

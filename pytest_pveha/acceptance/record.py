@@ -268,6 +268,8 @@ def _come_back(status: Status) -> stored_record.Forecasts | None:
         return None
     unproven = {guest.id: guest for guest in status.of(Kind.GUEST) if guest.state is not State.PROVEN}
     under_ha = {guest.id for guest in status.of(Kind.GUEST)}
+    in_run = run.verdict.come_back.guests if run.verdict.come_back else ()
+    latest = {row.guest: round(row.expected[-1]) for row in in_run if row.expected and row.terms}
     guests = []
     for sid, answer in site.answers.items():
         forecast = answer.forecast
@@ -275,7 +277,7 @@ def _come_back(status: Status) -> stored_record.Forecasts | None:
             continue
         if sid in unproven and forecast.outcome in (Outcome.ACCEPTED, Outcome.IN_PART):
             forecast = replace(forecast, stale=unproven[sid].why)
-        guests.append(stored_record.GuestRow(forecast, answer.since.id))
+        guests.append(stored_record.GuestRow(forecast, answer.since.id, latest.get(sid)))
     return stored_record.Forecasts(run.stored["come_back"]["failovers"], guests, **stamp(run))
 
 

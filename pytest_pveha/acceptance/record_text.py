@@ -26,7 +26,7 @@ from pytest_pveha.acceptance.stored_record import (
     WarningRow,
 )
 from pytest_pveha.judge import display_names
-from pytest_pveha.judge.classic import POWER_CUT
+from pytest_pveha.judge.classic import POWER_CUT, classic_of
 from pytest_pveha.judge.stored_verdict import Stall
 from pytest_pveha.logbook.evidence.manifest import MANIFEST, RECORD, SOURCES
 from pytest_pveha.logbook.kinds import Timed
@@ -59,6 +59,7 @@ FACTS: Final = {"Fact": 16, "Value": 84}
 
 _SOFTWARE: Final = (PROXMOX, "kernel", *(PACKAGE + name for name in ("pve-ha-manager", "corosync", "ceph-osd")))
 _OF_NODES: Final = {"power-cut": "Power cut", "network-loss": "Network loss", "reboot": "Clean reboot"}
+_LOOK_AGAIN: Final = "After these changes, write the record again. It names the run that is still needed:"
 _DAY: Final = 86400
 _MOST_NAMED: Final = 4
 _WRITTEN_BY_PEOPLE: Final = ("ticket", "tickets", "granted_by", "operator", "approver")
@@ -131,6 +132,8 @@ def _all_steps(steps: Sequence[NextStep]) -> RecordTable:
     rows: list[Row] = []
     numbers = itertools.count(1)
     for step in steps:
+        if step.is_exception and rows and not any(other.is_ours for other in steps if other is not step):
+            rows += [Row([str(next(numbers)), _LOOK_AGAIN]), Row(["", step.without_exception], is_command=True)]
         label = "Otherwise" if step.is_exception and rows else str(next(numbers))
         rows += [Row([label, step.text]), *(Row(["", command], is_command=True) for command in step.commands)]
     return RecordTable(ALL_STEPS, {"Step": 10, "What to do": 90}, rows, background=True, whole=True)
@@ -214,7 +217,7 @@ def _about(summary: Summary, record: Record) -> RecordTable:
         "Stored verdict": record.verdict,
         "Written": f"{words.moment(record.at)}, by pytest-pveha {record.pveha} ({record.build})",
     }
-    return RecordTable("About this record", FACTS, _plain(facts.items()), background=True)
+    return RecordTable("About this record", FACTS, _plain(facts.items()), background=True, whole=True)
 
 
 def _how_to_check(record: Record) -> RecordTable:
@@ -308,9 +311,8 @@ def _concessions(record: Record) -> Iterator[RecordTable]:
 def _tested(record: Record, grouped: bool) -> Iterator[RecordTable]:
     """Yield the tables of what was tested."""
     columns = {"Test": 19, RESULT: 25, "Objective": 13, "Worst figure": 24, "Date and run": 19}
-    yield RecordTable(
-        "The six classic tests", columns, [_classic(record, row) for row in record.classic], background=True
-    )
+    classics = [_classic(record, row) for row in record.classic]
+    yield RecordTable("The six classic tests", columns, classics, background=True, whole=True)
     yield _node_times(record)
     yield RecordTable(standby.TITLE, standby.COLUMNS, _plain(standby.rows(record)))
     passed = [row for row in record.results if row.verdict is Outcome.ACCEPTED]
@@ -404,6 +406,8 @@ def _classic(record: Record, row: ClassicRow) -> Row:
     For a guest that waited for its node's reboot, the figure is its whole downtime (``felt``).
     """
     claim = row.claim
+    if claim and claim.verdict == Outcome.ACCEPTED and row.verdict.is_failure:
+        claim = None  # a figure that was met must not adorn a failure
     objective = ""
     measured = ""
     if claim:
@@ -440,13 +444,25 @@ def _node_times(record: Record) -> RecordTable:
         stood_for = f"software by {' and '.join(tested.software_by)}" if tested.software_by else ""
         place = places.of_node(tested.node)
         evidence = {0: InRun(tested.run, place)}
-        for column, test in enumerate(_OF_NODES, start=2):
-            if proof := next((proof for proof in (*proofs, *tested.older_times) if proof.requirement == test), None):
-                evidence[column] = InRun(proof.run, places.of_test(proof.test or ""))
         cells = [tested.node, _lines(states[tested.node], stood_for), *times, _when(tested)]
+        for column, test in enumerate(_OF_NODES, start=2):
+            if failure := _failure_on(record, tested.node, test):
+                cells[column] = result_texts.FAILED
+                evidence[column] = InRun(failure.run, places.of_test(failure.id))
+            elif proof := next((proof for proof in (*proofs, *tested.older_times) if proof.requirement == test), None):
+                evidence[column] = InRun(proof.run, places.of_test(proof.test or ""))
         rows.append(Row(cells, Links(place, evidence)))
     columns = {"Node": 13, RESULT: 14, **dict.fromkeys(_OF_NODES.values(), 18), "Date and run": 19}
     return RecordTable(NODE_TIMES, columns, rows, background=True)
+
+
+def _failure_on(record: Record, node: str, test: str) -> ResultRow | None:
+    """Return the result with which that classic test has failed on the node."""
+    for row in record.results:
+        classic = classic_of(record.scenario_of(row.id))
+        if classic and classic.id == test and node in row.targets and word(row) == result_texts.FAILED:
+            return row
+    return None
 
 
 def _time_in_test(test: str, worst_first: Sequence[ProofRow], older_times: Sequence[ProofRow]) -> str:
@@ -483,6 +499,8 @@ def _guests(record: Record, names: Mapping[str, str]) -> Iterator[RecordTable]:
         boot = under_ha[guest.guest].boot if guest.guest in under_ha else None
         links = Links(places.of_guest(guest.guest), named=_evidence_for(record, guest.guest, boot))
         named = guest.named(names)
+        if guest.time and (newer := _why_another_time(record, guest.guest)):
+            named = named._replace(seen=_lines(named.seen, newer))
         rows.append(Row([guest.guest, *named.cells[1:]], links, guest=named))
     failovers = next((forecast.failovers for forecast in under_ha.values()), {})
     note = words.joined(come_back.how(failovers), guest_time.KEY)
@@ -491,6 +509,19 @@ def _guests(record: Record, names: Mapping[str, str]) -> Iterator[RecordTable]:
     parts = itertools.batched(others, _IN_A_ROW, strict=False)
     cells = _plain([", ".join(part), "They stay down with their node."] for part in parts)
     yield RecordTable(WITHOUT_HA, {"Guests": 73, "After a failure": 27}, cells, background=True, whole=True)
+
+
+def _why_another_time(record: Record, sid: str) -> str:
+    """Return a remark if the guest's time isn't the one in the newest run's report."""
+    if record.come_back is None:
+        return ""
+    for row in record.come_back.guests:
+        if row.forecast.sid == sid and row.in_newest_run not in (None, row.forecast.latest):
+            return (
+                f"Run {record.come_back.run} gave {durations.length(row.in_newest_run or 0)}. This time is newer: "
+                "it also counts what has changed since that run began, such as the length of start tasks."
+            )
+    return ""
 
 
 def _evidence_for(record: Record, sid: str, boot: Timed | None) -> dict[str, InRun]:

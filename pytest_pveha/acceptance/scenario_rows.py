@@ -63,7 +63,7 @@ class _Decider:
     def row(self, scenario: Scenario) -> ScenarioRow:
         answer = self._by_todays_check(scenario) or self._objection(scenario) or self._proof(scenario)
         if answer.state == PROVEN and (lacking := self._beyond_its_tests(scenario)):
-            answer = _Answer(OPEN, lacking)
+            answer = _Answer(EXCEPTED if self._lacks_only_excepted_guests(scenario) else OPEN, lacking)
         if answer.state != PROVEN:
             return ScenarioRow(scenario.id, scenario.name, answer.state, answer.why, **stamp(answer.run))
         if answer.run is None:
@@ -169,6 +169,10 @@ class _Decider:
         if scenario.id == "fence-command" and without_bmc:
             return f"The test passed, but there is no BMC for {listed(without_bmc)}."
         return ""
+
+    def _lacks_only_excepted_guests(self, scenario: Scenario) -> bool:
+        states = {guest.state for guest in self._status.of(Kind.GUEST)}
+        return scenario.id == "power-cut" and states <= {State.PROVEN, State.EXCEPTED}
 
     def _without_failover(self) -> list[str]:
         """Return the HA guests that would stay down. The check of disks looks only at the nodes that HA may choose."""

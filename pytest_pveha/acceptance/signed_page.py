@@ -12,9 +12,10 @@ from pytest_pveha.acceptance.stored_record import Record
 from pytest_pveha.judge.caveats import Caveat
 from pytest_pveha.results.report import places, result_texts
 from pytest_pveha.results.report.scope import Fact
-from pytest_pveha.results.report.summary import Summary, how_complete, still_open
+from pytest_pveha.results.report.summary import Summary, still_open
 from pytest_pveha.terms import durations, words
 from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.lists import listed
 
 MOST_LIMITS: Final = 3
 TESTED: Final = "What we tested"
@@ -92,10 +93,16 @@ def _status(summary: Summary, record: Record) -> str:
     if answer is None:
         return summary.explanation
     if answer.within is not None and not summary.causes:
-        return how_complete(progress) if progress.is_complete and progress.open else still_open(progress)
+        return _who_accepts(record) if progress.is_complete and progress.open else still_open(progress)
     if not summary.causes and any(guest.state is State.FAILED for guest in progress.of(Kind.GUEST)):
         return _NO_PROMISE  # the lead names these guests, and their lines say why
     return words.joined(answer.basis if answer.within is None else "", summary.explanation)
+
+
+def _who_accepts(record: Record) -> str:
+    excepted = listed([needed.name for needed in record.completeness.open])
+    owner = record.approver or "the cluster's owner"
+    return f"The acceptance is complete. By signing, {owner} accepts {excepted} without proof."
 
 
 def _backups(record: Record) -> str:

@@ -97,6 +97,8 @@ class GuestRow:
     forecast: GuestRecovery
     since: str
     """The oldest run that it rests on."""
+    in_newest_run: int | None = None
+    """Its longest recovery in the verdict of the newest run. Only that verdict stores it."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the row with its keys in the order of a verdict."""

@@ -25,8 +25,8 @@ _LATE: Final = ("recovery_time", "downtime", "time_after_return", "late_recoveri
 _USUAL: Final = {FENCING: 200.0, START: 30.0, BOOT: 45.0}
 """Seconds up to which a phase isn't called slow. Fencing is mostly the longest, but HA's timers can't be changed."""
 _REMEDIES: Final = {
-    FENCING: "The slow phase is fencing: HA gave {guest} a new node only after {took}. Read `journalctl -u pve-ha-crm` "
-    "on the CRM master for that time",
+    FENCING: "The slow phase is fencing: HA gave {guest} a new node only {took} after the fault. Read "
+    "`journalctl -u pve-ha-crm` on the CRM master for that time",
     START: "The slow phase is the start: the new node took {took} to start {guest}. Read its start task, and check the "
     "storage and `max_workers`",
     BOOT: "The slow phase is the guest's boot: {guest} took {took} from its start to a lasting response. Speed that "

@@ -71,6 +71,11 @@ class NextStep:
         """Whether it accepts something without proof."""
         return self.is_ours and any("--accept" in command.split() for command in self.commands)
 
+    @property
+    def without_exception(self) -> str:
+        """The command of an exception without its last option, so that it only writes a record."""
+        return self.commands[-1].rpartition(" --accept ")[0]
+
 
 @dataclass(frozen=True, slots=True)
 class Completeness:

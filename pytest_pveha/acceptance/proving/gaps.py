@@ -455,6 +455,8 @@ NO_AGENT: Final = GapCode(
 RESTORE_NOT_ALLOWED: Final = GapCode(
     "restore-not-allowed", _UNPROVABLE, "The inventory allows no restore.", "Add the block `backup.restore`."
 )
+ONLY_BY_A_RESTORE: Final = "Only a restore can time its boot without stopping it."
+"""It stands before the obstacle to that restore."""
 COPY_ON_OTHER_STORAGE: Final = GapCode(
     "copy-on-other-storage",
     _UNPROVABLE,

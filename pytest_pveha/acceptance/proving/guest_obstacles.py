@@ -181,7 +181,7 @@ class BootTiming:
             if obstacle.code is gaps.SEVERAL_STORAGES:  # such a guest is ordinary, and needs no repair
                 why = f"Only a restart can time its boot. {obstacle.why}"
                 return replace(obstacle, why=why, remedy=f"Allow {_OFFERED_RESTART}.")
-            why = f"Only a restore can time its boot without stopping it. {obstacle.why}"
+            why = f"{gaps.ONLY_BY_A_RESTORE} {obstacle.why}"
             return replace(obstacle, why=why, remedy=words.joined(obstacle.remedy, _OR_RESTART))
         if self.can_try_a_copy:
             return None

@@ -22,7 +22,7 @@ from pytest_pveha.terms.durations import length, limit
 from pytest_pveha.terms.lists import listed, named_ports
 
 TIME: Final = "Its time, and the parts of that"
-COLUMNS: Final = {"Guest": 13, "Result": 15, "RTO": 7, TIME: 29, "Recovery node": 9, "What was seen": 27}
+COLUMNS: Final = {"Guest": 11, "Result": 11, "RTO": 7, TIME: 25, "Recovery node": 9, "What was seen": 37}
 """Heading → percent of the width."""
 HOW: Final = (
     "Each time is the longest way on which the loss of the guest's node can end. HA's wait is the longest that its "

@@ -133,7 +133,8 @@ def _calculated_lanes(answer: Answer) -> Iterator[Lane]:
         yield Lane(answer.slowest_proven, (promised,), answer.rto)
     if guest := answer.slowest_unproven:
         may_take = durations.length(guest.seconds)
-        unproven = Bar(0.0, guest.seconds, "calculated", (f"calculated, not proven: may take {may_take}", may_take))
+        texts = (f"calculated, not proven: may take {may_take}", f"not proven: may take {may_take}", may_take)
+        unproven = Bar(0.0, guest.seconds, "calculated", texts)
         yield Lane(guest.name, (unproven,), guest.rto)
     if answer.at_least is not None:
         at_least = durations.length(answer.at_least)

@@ -130,7 +130,7 @@ def answer(site: KnownSite) -> Answer | None:
     conditions = (*_conditions(site, proven), *_untested_nodes(site), *_booted_with_fewer(site, proven))
     return Answer(
         lead=words.joined(promise, _allowed(slowest, proven)),
-        basis=_basis(site, slowest),
+        basis=_basis(site, slowest, has_slower=unproven is not None),
         limits=words.joined(*_left_out(site, proven, unproven), *conditions),
         within=slowest.seconds,
         rto=slowest.rto,
@@ -218,12 +218,13 @@ def _allowed(slowest: _Proven, proven: Sequence[_Proven]) -> str:
     return f"You allow {limit(slowest.rto)} for the slowest. The others meet their own limits."
 
 
-def _basis(site: KnownSite, slowest: _Proven) -> str:
+def _basis(site: KnownSite, slowest: _Proven, *, has_slower: bool) -> str:
     """Return the terms of the promised time, each with whether it was measured."""
     forecast = next(guest for guest in site.forecasts if guest.sid == slowest.sid)
     time = GuestTime.of(forecast.row(), slowest.rto, site.names.guests)
     assert time is not None
-    return f"The slowest is {slowest.name}: {time.in_words}. {NOT_TIMED}"
+    who = "The slowest proven guest" if has_slower else "The slowest"
+    return f"{who} is {slowest.name}: {time.in_words}. {NOT_TIMED}"
 
 
 def _lost_data(site: KnownSite) -> str:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Final, Literal, NamedTuple
 
 from pytest_pveha.terms import words
@@ -145,10 +146,21 @@ def _draw_lane(lane: Lane, y: float, axis: _Axis) -> tuple[list[Box], list[Label
         left = axis.x(bar.begin)
         right = axis.x(end)
         boxes.append(Box(left, y, right - left, _BAR, bar.look))
-        fitting = [text for text in bar.labels if _width(text) + 2 * _GAP < right - left]
-        if fitting:
-            labels.append(Label(left + _GAP + 1, baseline, fitting[0]))
+        edges = [left, right]
+        if lane.rto and bar.begin < lane.rto < end:
+            edges.insert(1, axis.x(lane.rto))
+        if label := _first_that_fits(bar.labels, edges, baseline):
+            labels.append(label)
     return boxes, labels
+
+
+def _first_that_fits(texts: Sequence[str], edges: Sequence[float], baseline: float) -> Label | None:
+    """Return the first text that fits between two neighbouring edges, so that none crosses it."""
+    for text in texts:
+        for left, right in pairwise(edges):
+            if _width(text) + 2 * _GAP < right - left:
+                return Label(left + _GAP + 1, baseline, text)
+    return None
 
 
 def _reach(lanes: Sequence[Lane], marks: Sequence[Mark]) -> float:

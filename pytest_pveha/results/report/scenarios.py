@@ -185,7 +185,7 @@ def _run(
         where=where(broken, names),
         role=display_names.target(test.id),
         verdict=verdict,
-        margin=_margin(_shown_claim(test), names),
+        margin=_margin(_figure_beside_result(test), names),
         css=" ".join(css),
         name=name_of(test),
         note=_note(test),
@@ -212,6 +212,12 @@ def _shown_claim(test: JudgedTest) -> Claim | None:
     """Return the test's main figure, as page one has it. A test without one shows what failed, or nearly did."""
     figures = [claim for claim in test.claims if claim.op != "none"]  # "1, none" tells nobody anything
     return result_texts.main_claim(test) or margins.tightest(figures)
+
+
+def _figure_beside_result(test: JudgedTest) -> Claim | None:
+    """A figure that was met must not adorn a failure."""
+    claim = _shown_claim(test)
+    return None if claim and claim.verdict == "accepted" and test.verdict == "rejected" else claim
 
 
 def _note(test: JudgedTest) -> str:

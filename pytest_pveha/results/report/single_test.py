@@ -98,7 +98,7 @@ class _Test:
             "means": result_texts.means_in_words(test),
             "has_fault": timeline is None or timeline.has_fault,
             "zero": self._time_origin(),
-            "claims": [self._claim(claim) for claim in claims],
+            "claims": self._claim_rows(claims),
             "more_claims": len(test.claims) - len(claims),
             "claims_charts": self._claims_charts(),
             "rebuild": rebuild.section(self._anchor, test, timeline.rebuild) if timeline and timeline.rebuild else None,
@@ -119,6 +119,14 @@ class _Test:
         return "the fault" if self._timeline is None or self._timeline.has_fault else "the beginning of the test"
 
     # --- its figures
+
+    def _claim_rows(self, claims: Sequence[Claim]) -> list[dict[str, Any]]:
+        """Return the claims' rows. Those that read the same, as those of a test's audits do, share one."""
+        rows = []
+        for alike in grouped(map(self._claim, claims), lambda row: tuple(map(str, row.values()))).values():
+            row = alike[0]
+            rows.append(row | {"measure": f"{row['measure']} ({len(alike)} claims)"} if len(alike) > 1 else row)
+        return rows
 
     def _claim(self, claim: Claim) -> dict[str, Any]:
         """Return the cells of one claim. A value without an objective gets a badge that says it is only reported."""

@@ -83,7 +83,7 @@ def test_a_forecast_ends_when_its_guest_joins_or_leaves_ha(
 def test_each_guest_has_its_own_expected_time(lab: Lab) -> None:
     turns(lab, **answers(web={"expected": [140, 250]}))
     (table,) = (table for table in document(lab.combined(), grouped=True).tables if table.title == QUESTION)
-    assert "2 min 20 s to 4 min 10 s" in [row[3] for row in table.rows]
+    assert [row[3].splitlines()[0] for row in table.rows] == ["within 4 min 10 s", "within 3 min 45 s"]
 
 
 @pytest.mark.parametrize(

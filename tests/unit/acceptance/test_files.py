@@ -204,7 +204,7 @@ def test_four_pages_have_every_list_however_long(lab: Lab) -> None:
     page = document(replace(record, **lists, unfinished_tests=[row.id for row in lists["results"]]), grouped=True)
     first, *rest = pages(pdf(page, ""))
     assert ("nothing to sign" in first, len(rest)) == (True, 3)
-    assert " ".join(rest).count("more in acceptance.html") == 8
+    assert " ".join(rest).count("more in acceptance.html") == len(lists)
 
 
 @pytest.mark.slow

@@ -79,7 +79,7 @@ def ending(lab: Lab) -> Ending:
     ("play", "title"),
     [
         pytest.param(acceptance, "accepted", id="complete"),
-        pytest.param(lambda lab: lab.run(**answers()), "not proven yet", id="unfinished"),
+        pytest.param(lambda lab: lab.run(**answers()), "not accepted yet", id="unfinished"),
         pytest.param(lambda lab: lab.promise("2 min").run(), "rejected", id="rejected"),
     ],
 )

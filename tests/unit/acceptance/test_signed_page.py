@@ -86,7 +86,8 @@ def test_an_exception_is_not_numbered_as_a_step(lab: Lab) -> None:
     steps = (NextStep("Repair db.", ()), NextStep("Or accept it:", ("pveha acceptance lab.yml --accept db",)))
     record = replace(record, completeness=replace(record.completeness, steps=steps))
     (listed,) = (table for table in document(record, grouped=True).tables if table.title == ALL_STEPS)
-    assert [row[0] for row in listed.rows] == ["1", "Otherwise", ""]
+    assert [row[0] for row in listed.rows] == ["1", "2", "", "Otherwise", ""]
+    assert [row[1] for row in listed.rows if row.is_command] == ["pveha acceptance lab.yml", *steps[1].commands]
 
 
 def test_page_one_has_three_limits_and_the_next_page_has_all(lab: Lab) -> None:
@@ -138,6 +139,17 @@ def test_the_table_begins_with_the_unproven_and_the_slowest(lab: Lab) -> None:
         ("The other 6 guests", "3 min 51 s"),
         ("2 guests without HA", "down with the node"),
     ]
+
+
+def test_a_guests_row_says_why_its_time_is_not_that_of_the_run(lab: Lab) -> None:
+    turns(lab)
+    record = lab.combined()
+    first, second = record.come_back.guests
+    slower = replace(first.forecast, outlook=replace(first.forecast.outlook, waits=first.forecast.waits + 45))
+    rows = [replace(first, forecast=slower, in_newest_run=first.forecast.latest), second]
+    record = replace(record, come_back=replace(record.come_back, guests=rows))
+    (guests,) = (table for table in document(record, grouped=True).tables if table.title == QUESTION)
+    assert ["This time is newer" in row[-1] for row in guests.rows] == [True, False]
 
 
 def test_page_one_and_the_guests_table_use_one_word_for_a_state(lab: Lab) -> None:

@@ -110,7 +110,7 @@ def test_a_slow_boot_is_one_finding(slow_boot: list[Line]) -> None:
     assert (len(finding.tests), len(summarise(StoredRun.read(verdict)).causes)) == (4, 1)
     assert "guest's boot: vm:101 took 3 min" in finding.remedy
     assert verdict["verdict"] == "rejected"
-    assert ". guest&#39;s boot</th>" in report_html(verdict, [], {})
+    assert ". guests boot</th>" in report_html(verdict, [], {})
 
 
 def with_objective(lines: list[Line], measure: str, seconds: float) -> dict[str, Any]:
