@@ -6,7 +6,7 @@ import pytest
 
 from pytest_pveha.acceptance.overview import standing
 from pytest_pveha.acceptance.pdf import pdf
-from pytest_pveha.acceptance.record_text import ALL_STEPS, document
+from pytest_pveha.acceptance.record_text import ALL_STEPS, NODE_TIMES, document
 from pytest_pveha.acceptance.stored_record import Record
 from pytest_pveha.cli.commands.status import table
 from pytest_pveha.cli.runbook.draft import with_signed_times
@@ -180,3 +180,9 @@ def test_the_runbook_gives_a_guest_its_signed_time_and_estimates_only_the_others
         "db restarts on pve2 and responds after 2 min to 6 min 8 s.",
         "web restarts on pve2 in 2 min to 2 min 55 s, plus its boot.",
     ]
+
+
+def test_a_node_has_failed_in_the_test_that_failed_on_it(lab: Lab) -> None:
+    lab.promise("2 min").run()
+    (nodes,) = (table for table in document(lab.combined(), grouped=True).tables if table.title == NODE_TIMES)
+    assert [row[2] for row in nodes.rows if row[1] == "failed"] == ["failed"]
