@@ -175,7 +175,7 @@ def room_for_groups(inventory: InventoryFile, site: Site, tests: Sequence[SuiteT
         )
     restored = {test.footprint.guest for test in tests if FIXTURE in test.fixtures}
     if inventory.may_group_copies and any(sid not in inventory.own_ids for sid in restored):
-        lines.append("If a copy needs other guests, their copies join it. That adds their restores, and about 10 min.")
+        lines.append("We also restore the guests that a copy needs, and wait about 10 min for them.")
     return lines
 
 

@@ -92,10 +92,7 @@ def port_search(inventory: InventoryFile, document: RunPlan, tests: Iterable[Sui
     restores = inventory.may_connect_copies and any(test.footprint.risk is Risk.RESTORE for test in tests)
     stops = document.price is not None and any(guest.crashes or guest.restarts for guest in document.price.guests)
     if inventory.model.standby is None and (restores or stops):
-        yield (
-            "before we restore or stop a guest without a usable agent, its node scans its TCP ports from 192.0.0.8, "
-            "1,000 a second"
-        )
+        yield "a guest without a usable agent gets a TCP port scan by its node, from 192.0.0.8"
 
 
 def first_loss_notice(inventory: InventoryFile, history: History, tests: Sequence[SuiteTest]) -> str | None:

@@ -183,6 +183,10 @@ def test_the_record_then_lacks_that_vm() -> None:
         assert announced == gaps_of(site, ordered_run(site)) == {"vm:101"}
 
 
+WITHOUT_COPIES = {"restore", "vm:101", "vm:102", "ct:103", "ct:104"}
+"""The containers restart, but only beside the other guests of their node."""
+
+
 def with_full_storage(folder: Path) -> dict[str, Any]:
     (folder / "full.py").write_text(FULL_STORAGE)
     return small_site(guests=[*GUESTS, {"id": "ct:104", "node": "pve3"}], defects=[str(folder / "full.py")])
@@ -191,7 +195,7 @@ def with_full_storage(folder: Path) -> dict[str, Any]:
 def test_the_plan_names_the_restores_that_a_full_storage_leaves_out(tmp_path) -> None:
     inventory = with_full_storage(tmp_path)
     with lasting_site(inventory) as site:
-        assert grant(site, inventory) == {"restore", "vm:101", "vm:102"}
+        assert grant(site, inventory) == WITHOUT_COPIES
 
 
 # By day, the plan above stands for it, with test_only_a_run_that_ends_with_the_record_leaves_out_a_restore_without_room
@@ -202,7 +206,7 @@ def test_the_printed_commands_complete_the_record_after_a_full_storage_left_out_
     with lasting_site(inventory) as site:
         announced = grant(site, inventory)
         ended = ordered_run(site)
-        assert announced == gaps_of(site, ended) == {"restore", "vm:101", "vm:102"}
+        assert announced == gaps_of(site, ended) == WITHOUT_COPIES
         assert json.loads((site.latest / "verdict.json").read_text())["verdict"].startswith("accepted")
 
         (site.folder / "room-was-made").touch()
