@@ -2,6 +2,10 @@
 
 import pytest
 
+from pytest_pveha.base.clock import SECOND
+from pytest_pveha.judge.lines_to_records import gather
+from pytest_pveha.judge.measures.durations import response
+from pytest_pveha.logbook.journal import read
 from tests.support.whole_run import ROOT, place, run
 
 pytestmark = pytest.mark.usefixtures("file_in_process")
@@ -15,10 +19,13 @@ def test_a_slow_guest_is_not_silent_around_a_fault() -> None:
             {"site": {"name": "slow", "probes_per_second": 10}}, guests=[{"id": "vm:101", "answer_seconds": 0.12}]
         )
         outcome = run(inventory, here, "-k", "test_killed and 101", suites=ROOT / "suites" / "guests")
+        facts = gather(read(outcome.folder / "journal.jsonl"))
     test = outcome.test("vm:101")
     assert test["verdict"] == "accepted", outcome.output
     (recovery,) = [claim for claim in test["claims"] if claim["measure"] == "recovery_time"]
-    assert 0 < recovery["high"] - recovery["low"] < 0.5
+    responded = response(facts.tests[test["id"]], "vm:101")
+    assert 0 < responded.high - responded.low < 0.5 * SECOND
+    assert 0 < recovery["high"] - recovery["low"] < 2.5, "the look at its services follows within two turns"
 
 
 @pytest.mark.slow

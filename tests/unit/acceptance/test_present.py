@@ -191,7 +191,7 @@ def test_the_pages_have_nodes_ticket_and_sentences(lab: Lab) -> None:
     assert summary.scope[1] == ("Nodes tested", "1 of 3", "Not proven yet: pve2 and pve3.")
     assert (summary.facts["Change ticket"], summary.notes[0]) == ("CHG-1", "No route.")
     assert "The last test of pve3 no longer counts." in summary.notes
-    assert (" 1 warning." in summary.notes[-1], "pve1 has no hardware watchdog." in str(page.tables)) == (True, True)
+    assert (" 1 warning for" in summary.notes[-1], "pve1 has no hardware watchdog." in str(page.tables)) == (True, True)
     assert "HA restarts a killed guest." not in str(page.tables)
 
 
