@@ -177,4 +177,4 @@ def test_of_many_guests_the_worst_are_shown_and_the_others_counted() -> None:
     assert page.count(' data-th="Measured" class="n strong">5 min 12 s') == 40
     assert "984 more were watched, and none was without a response for longer" in page
     assert "and 900 more, none with a worse result" in page
-    assert "988 more tests have details in verdict.json and journal.jsonl only" in page
+    assert "900 more tests have details in verdict.json and journal.jsonl only" in page

@@ -16,7 +16,7 @@ def site(here: whole_run.Place, probe: str, **simulator: Any) -> Any:
     guests = [{"id": "vm:101", "tier": "gold"}, {"id": "vm:103", "tier": "gold"}]
     guests.append({"id": APPLIANCE, "tier": "silver", "probes": [{probe: True}]})
     played = [{"id": "vm:101", "node": "pve3"}, {"id": "vm:103", "node": "pve3"}]
-    played.append({"id": APPLIANCE, "node": "pve2", "agent": False})
+    played.append({"id": APPLIANCE, "node": "pve2", "agent": False, "firewall": True})
     objectives = {"tiers": {"gold": {"rto": "10 min"}, "silver": {"rto": simulator.pop("rto", "10 min")}}}
     return here.inventory({"guests": guests, "objectives": objectives}, guests=played, boot_seconds=40, **simulator)
 
