@@ -178,9 +178,9 @@ def test_what_the_heal_did_counts_in_the_run_that_it_sealed() -> None:
     assert 74 < outage["low"] <= 77.5 <= outage["high"] < 80
 
 
-def test_a_vm_without_an_agent_is_timed_by_the_port_that_its_copy_opens() -> None:
+def test_a_port_that_a_copy_opens_proves_nothing_unless_we_knew_those_of_its_original() -> None:
     (guest,) = (row for row in judge(journal("908d1137")).to_json()["come_back"]["guests"] if row["guest"] == "vm:102")
-    assert (guest["in_time"], guest["boot"]["services"]) == ("yes", {"compared": False, "ports": [80]})
+    assert (guest["in_time"], guest["boot"]["services"]) == ("unknown", {"compared": False, "ports": [80]})
 
 
 def test_the_boot_of_a_container_ends_when_its_late_port_opens() -> None:

@@ -31,11 +31,9 @@ def test_a_broken_bridge_stops_the_update_at_its_first_node():
 
 @pytest.mark.slow
 def test_no_rto_is_promised_while_ha_can_recover_guests_to_the_failed_node():
-    def in_time(name):
-        guests = verdict(name)["come_back"]["guests"]
-        return {row["guest"]: row["in_time"] for row in guests if row["in_time"] in ("yes", "agent")}
-
-    assert (in_time(BROKEN), in_time(REPAIRED)) == ({}, {"vm:101": "agent"})
+    broken, repaired = (verdict(name)["come_back"]["guests"] for name in (BROKEN, REPAIRED))
+    assert all(row["doubt"] and row["in_time"] != "yes" for row in broken if row["ha"])
+    assert [row["doubt"] for row in repaired if row["guest"] == "vm:101"] == [""]
 
 
 def test_the_repaired_update_is_accepted_with_its_packages_and_eases_nothing():

@@ -70,7 +70,8 @@ def test_the_plan_has_every_example_and_objects_only_to_a_planted_mistake(here: 
 @pytest.mark.parametrize("example", RUN_NOWHERE_ELSE, ids=lambda block: min(names_of_tests(block.text)))
 def test_an_example_passes(here: whole_run.Place, example: Block) -> None:
     (here.folder / "test_my_site.py").write_text(example.text)
-    done = here.type("run", "shop.yml", "test_my_site.py", "-m", "readiness or destructive")
+    as_the_page_says = ["--production", "all"] if "power_cut(home)" in example.text else []
+    done = here.type("run", "shop.yml", "test_my_site.py", "-m", "readiness or destructive", *as_the_page_says)
     verdicts = set()
     for test in whole_run.outcome_of(done, here).verdict["tests"]:
         if name := re.match(r"test_my_site\.py::(\w+)", test["id"]):
