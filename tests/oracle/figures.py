@@ -39,6 +39,8 @@ def check(command: Command) -> Iterator[Violation]:
     for row in run.verdict.get("downtime", ()):
         if any(_ends_with_its_first_packet(command, run, dated) for dated in _with_true_beginnings(run, row)):
             continue
+        if _lasts_from_its_crash_to_its_ports(command, run, row):
+            continue
         readings = product(_with_true_beginnings(run, row), _may_mean(run, row))
         if not any(_fits(command, run, dated, watched) for dated, watched in readings):
             said = f"{row['low']} to {row['high']} s from {row['began']}"
@@ -53,6 +55,18 @@ def _ends_with_its_first_packet(command: Command, run: Run, row: Line) -> bool:
     if row["observed"] != "process" or not any(offer.get("listener") for offer in offers):
         return False
     return _fits(command, run, {**row, "low": 0}, "process") and _fits(command, run, {**row, "high": None}, "port")
+
+
+def _lasts_from_its_crash_to_its_ports(command: Command, run: Run, row: Line) -> bool:
+    """Without a probe of its ports, a crash is timed from the end of the guest's process until its services respond."""
+    guest = row["guest"]
+    if row["observed"] != "port" or run.probes_over_network(guest):
+        return False
+    stops = _near(command, run, row, "process")
+    silences = _near(command, run, row, "port")
+    if not (stops and silences and row["high"] and is_timed_to_its_services(run.of("crash"), guest)):
+        return False
+    return row["low"] - ROUNDING <= silences[-1].end - stops[0].begin <= row["high"] + ROUNDING
 
 
 def _with_true_beginnings(run: Run, row: Line) -> Iterator[Line]:
