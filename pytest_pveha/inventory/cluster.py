@@ -37,7 +37,7 @@ class SiteBlock(Block):
     notify_verdict: bool = False
     """Also call `notify` when a run on a real cluster ends. It then gets `PVEHA_SITE`, `PVEHA_VERDICT`,
     `PVEHA_EXIT_CODE` and `PVEHA_RUN_FOLDER`, and the summary as its input. If `--if-due` starts no run but
-    something must be renewed, the verdict is `renewal`."""
+    you must act, the verdict is `renewal` or `regression`."""
 
 
 class Api(Block):

@@ -52,7 +52,8 @@ def test_a_renewal_says_what_changed_and_what_was_proven(lab: Lab, monkeypatch: 
 def test_only_a_new_concession_needs_another_signature(lab: Lab, owner: Owner) -> None:
     def asks_for_a_signature(day: int, *accepted: str) -> bool:
         first_page = pages((owner.write(day, *accepted) / "acceptance.pdf").read_bytes())[0]
-        return "Sign this record" in first_page
+        assert "Place and date" in first_page
+        return "file this one with it" not in " ".join(first_page.split())
 
     owner.write(0)
     assert [asks_for_a_signature(1, "web"), asks_for_a_signature(2)] == [True, False]

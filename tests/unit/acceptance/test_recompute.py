@@ -169,8 +169,9 @@ def test_pages_of_another_installation_are_not_held_against_it(lab: Lab, signer:
 def test_a_machine_with_other_fonts_does_not_fail_it(lab: Lab, signer: Signer, monkeypatch: pytest.MonkeyPatch) -> None:
     if not pdf._dejavu():
         pytest.skip("needs the font DejaVu (fonts-dejavu-core)")
-    lab.blocks["evidence"]["operator"] = "Жанна"
-    lab.run()
+    run = lab.run()
+    (run / "environment.json").write_text('{"ticket": "Заявка 1"}')
+    write_manifest(run)
     folder = signer.write()
     assert is_confirmed(folder)
     monkeypatch.setattr(pdf, "_SYSTEM_FONT", "Absent.ttf")
