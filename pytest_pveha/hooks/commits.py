@@ -44,7 +44,7 @@ def committing(run: Run, event: Happening, judging: Sequence[SuiteTest]) -> Iter
 
 
 def read_back(run: Run, event: Happening, test: SuiteTest) -> None:
-    """Write into the journal which of the test's commits have survived the event."""
+    """Read the database back after the fault, and record how many of the test's commits are lost."""
     writer: Commits | None = event.values.get(_WRITERS, {}).get(test.id)
     if writer is None or event.error is not None:
         return

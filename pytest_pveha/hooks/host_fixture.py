@@ -7,7 +7,7 @@ import pytest
 from pytest_pveha.handles.node import Node
 
 NAMED_HOSTS = "testinfra_hosts"
-"""The variable by which a file of tests names its hosts for testinfra."""
+"""A test file sets this variable to choose testinfra's hosts."""
 
 _GIVEN_BACK = pytest.StashKey[bool]()
 """On a module's collector: its ``host`` is testinfra's again."""

@@ -101,7 +101,7 @@ class RestoredCopy:
     offer: Offer = field(default_factory=Offer, kw_only=True)
     """What the original offered before the restore."""
     search: PortSearch | None = field(default=None, kw_only=True)
-    """Completes that offer, if the original runs none of our programs."""
+    """The scan of the original's ports, if we can't run programs in it."""
     patience: float = 0.0
     """Seconds that each of these checks waits."""
     live: bool = False

@@ -64,7 +64,8 @@ class Comparison:
 
         One service may start another that isn't enabled. So that explains a port only if nothing else is missing.
         """
-        ports = {port_name(one.protocol, one.port) for one in offer.sockets if one.owner in self.never_started}
+        unopened = [socket for socket in offer.sockets if socket.owner in self.never_started]
+        ports = {port_name(socket.protocol, socket.port) for socket in unopened}
         return self.missing if self.missing <= ports else self.missing & offer.not_enabled
 
     def add_network_ports(self, offer: Offer, now: Reached, *, of_copy: bool) -> None:

@@ -226,7 +226,7 @@ class GuestSpec:
 
     @property
     def uses(self) -> int:
-        """The bytes that it takes on its node. Windows, a PCI device and huge pages take all of a VM's memory."""
+        """The bytes that it uses on its node. A VM with Windows, a PCI device or huge pages uses its full size."""
         for key, value in self.settings:
             if key.startswith(("hostpci", "hugepages")) or (key == "ostype" and value.startswith("w")):
                 return self.memory_bytes

@@ -23,7 +23,9 @@ def taken(
     Args:
         neighbours: returns the other VMs that run there or may arrive; None for one whose configuration is unknown.
     """
-    for use in dict.fromkeys(use for use in own.device_uses if use.mapping):
+    for use in dict.fromkeys(own.device_uses):
+        if not use.mapping:
+            continue
         devices = _devices(use, node, mappings)
         if not devices:  # ``Needs`` tells whether the mapping is missing or hidden
             continue

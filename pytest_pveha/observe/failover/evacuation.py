@@ -382,7 +382,9 @@ def _too_large_to_boot(facts: MobilityFacts, moves: Mapping[str, str], restarts:
     for sid in restarts:
         target = moves[sid]
         arriving = [other for other in moves if moves[other] == target]
-        if not facts.hardware(sid).boots_with_all_memory or sum(needs(guests[one]) for one in arriving) <= free[target]:
+        if not facts.hardware(sid).boots_with_all_memory:
+            continue
+        if sum(needs(guests[other]) for other in arriving) <= free[target]:
             continue
         booting.append(sid)
         if sum(map(size, arriving)) > free[target]:

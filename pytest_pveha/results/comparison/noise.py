@@ -1,4 +1,4 @@
-"""Tells a real change of a figure from noise, and from more work. Pure: figures in, an answer out.
+"""Decides whether a figure has really changed, or only shows noise or a larger workload.
 
 Method: contributing/judging.md, "Comparing runs".
 """

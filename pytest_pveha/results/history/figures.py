@@ -198,7 +198,8 @@ class _Event:
 
 
 def _restores(*tests: TestFacts) -> list[FaultRecord]:
-    return [fault for fault in chain.from_iterable(test.faults for test in tests) if fault.restores]
+    faults = chain.from_iterable(test.faults for test in tests)
+    return [fault for fault in faults if fault.restores]
 
 
 def _number_of_copy(restore: FaultRecord) -> str:

@@ -558,7 +558,8 @@ def _await_start_all(observer: Observer, name: str) -> None:
 def _release_settings(changes: OpenChanges, settings: Sequence[Held]) -> None:
     """Restore these settings, the newest first, apart from those that still protect guests."""
     observer = changes.observer
-    for node in sorted({setting.node for setting in settings if setting.key == "onboot"}):
+    nodes_with_onboot_off = {setting.node for setting in settings if setting.key == "onboot"}
+    for node in sorted(nodes_with_onboot_off):
         with _trying(changes, []):
             _await_start_all(observer, node)
     released = []

@@ -33,7 +33,7 @@ class Order(NamedTuple):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtestloop(session: pytest.Session) -> bool | None:
-    """Serve the orders. Only a fork goes on into pytest's own loop."""
+    """Fork for each removal that we are sent. Only the forks run tests."""
     functions = _functions_by_file()
     with socket.socket(fileno=int(os.environ.pop(CONNECTION))) as connection, connection.makefile() as lines:
         for line in lines:

@@ -135,7 +135,7 @@ def test_the_fence_of_a_repaired_node_is_announced_and_happens(in_process):
         assert "the fence" in shop.rows["pve1"]["proof"]
 
 
-# By day, test_a_node_is_rebooted_only_after_its_command_has_succeeded stands for it, with
+# CI catches the same defect with test_a_node_is_rebooted_only_after_its_command_has_succeeded,
 # test_a_continuation_begins_with_the_failed_node_even_if_nothing_is_pending and the kept seeds 114 and 5029.
 @pytest.mark.night
 @pytest.mark.usefixtures("in_process")
