@@ -116,6 +116,11 @@ class Offer:
         return bool(self.ports or self.units or self.named_containers) or self.idle_units is not None
 
     @property
+    def is_unread(self) -> bool:
+        """Whether the guest may be able to tell us, but the reading has failed."""
+        return self.declared and not self.from_network
+
+    @property
     def has_network_ports(self) -> bool:
         """Whether a search has found the ports that stand for its services, or its probes name some."""
         return self.from_network and not self.declared and bool(self.ports or self.sockets)
@@ -169,19 +174,18 @@ class Offer:
 
 
 def read_offer(observer: Observer, sid: str, node: str) -> Offer:
-    """Return what the guest says that it offers now. If it can't tell us, that is the ports of its probes."""
+    """Return what the guest says that it offers now. If it runs none of our programs, that is its probes' ports."""
     site = observer.site
     inside = observer.site.inside(sid, node)
     entries = entries_of(site, sid)
     probed = frozenset(probe.port for probe in own_probes(entries))
-    declared = Offer(probed, declared=True, probed=probed)
     with observer.tolerating(f"we can't compare the services of {sid} with those after a boot", SiteError):
         try:
             offer = despite_freeze(site, sid, node, lambda: _told_by(site, inside, probed))
         except AgentAway, CannotRun, AuthRefused:
-            return replace(declared, from_network=True)
+            return Offer(probed, declared=True, from_network=True, probed=probed)
         return replace(offer, with_pages=_ports_with_pages(entries))
-    return declared
+    return Offer(declared=True, probed=probed)
 
 
 def entries_of(site: Site, sid: str) -> list[Guest]:

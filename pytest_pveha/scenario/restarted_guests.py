@@ -26,7 +26,7 @@ from pytest_pveha.terms.refusals import PRODUCTION_THERE, refusal
 
 _CRASHES: Final = frozenset({Effect.CRASH, Effect.RESET})
 _MAY_RESTART: Final = _CRASHES | {Effect.REBOOT, Effect.POWER_OFF, Effect.MOVE}
-_ENABLE: Final = "Make the service start at boot, or stop it if nobody needs it. Then repeat the test"
+_ENABLE: Final = "Make sure that each running service starts at boot, or stop it. Then repeat the test"
 _SURELY_LATE: Final = 15.0
 """Seconds after a guest's RTO by which a look has shown that it was missed."""
 

@@ -8,6 +8,7 @@ from collections.abc import Collection
 from typing import Final, NamedTuple
 
 from pytest_pveha.base.clock import Deadline
+from pytest_pveha.base.errors import ProtocolError
 from pytest_pveha.handles.guests.agent import Inside
 from pytest_pveha.handles.guests.guest_system import run_program
 
@@ -80,4 +81,6 @@ def unknown_to_a_boot(inside: Inside, deadline: Deadline, names: Collection[str]
     if not names:
         return set()
     found = run_program(inside, deadline, "/bin/sh", "-c", SEARCH, "sh", "\n".join(sorted(names))).out.splitlines()
-    return set(names).difference(found) if _SEARCHED in found else set()
+    if _SEARCHED not in found:
+        raise ProtocolError(f"the search in the settings of {inside.sid} didn't finish")
+    return set(names).difference(found)

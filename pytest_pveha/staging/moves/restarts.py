@@ -77,7 +77,7 @@ class Restarts:
 
     def read_ahead(self, sid: str, node: str) -> Offer:
         """Return what the guest offers, and keep that for ``before_stop``. A search for its ports takes minutes."""
-        self._read_ahead |= self._with_ports({sid: read_offer(self._observer, sid, node)}, {sid: node})
+        self._read_ahead |= self._with_ports({sid: self._read_offer(sid, node)}, {sid: node})
         return self._read_ahead[sid]
 
     def before_stop(self, places: Mapping[str, str], *, may_keep_running: Collection[str] = ()) -> dict[str, str]:
@@ -90,7 +90,7 @@ class Restarts:
                 search none for its ports.
 
         Returns:
-            the guests that must not stop, because a service would stay down, each with that sentence.
+            the guests that must not stop, because a service would or may stay down, each with that sentence.
         """
         offers = {}
         for sid, node in places.items():
@@ -98,7 +98,7 @@ class Restarts:
             self.forget(sid)
             self._stopped.add(sid)
             if sid not in self._observer.open_offers:
-                offers[sid] = known or read_offer(self._observer, sid, node)
+                offers[sid] = known or self._read_offer(sid, node)
         certain = {sid: node for sid, node in places.items() if sid not in may_keep_running}
         for sid, offer in self._with_ports(offers, certain).items():
             if offer.has_network_ports:
@@ -108,6 +108,10 @@ class Restarts:
         if first_readings:
             self._observer.pause(APART)
         refused = {}
+        for sid, offer in offers.items():
+            if offer.is_unread and sid in certain:
+                refused[sid] = f"we don't stop {sid}, because we can't read whether its services would start again"
+                self.forget(sid)
         for sid, offer in first_readings.items():
             lasting = offer.lasting(read_offer(self._observer, sid, places[sid]))
             if lasting.would_stay_down and sid not in may_keep_running:
@@ -118,6 +122,14 @@ class Restarts:
             addresses = as_rows(self._read_cards(sid, places[sid]))
             keep_open(self._observer, replace(new_line(self._observer, sid), offered=offered, addresses=addresses))
         return refused
+
+    def _read_offer(self, sid: str, node: str) -> Offer:
+        """Return what the guest offers. A reading that fails is tried once more."""
+        offer = read_offer(self._observer, sid, node)
+        if offer.is_unread:
+            self._observer.pause(APART)
+            return read_offer(self._observer, sid, node)
+        return offer
 
     def _with_ports(self, offers: Mapping[str, Offer], places: Mapping[str, str]) -> dict[str, Offer]:
         """Return the offers, after a search in each of the guests in ``places`` that runs none of our programs."""
