@@ -252,24 +252,8 @@ def running_containers(units: Iterable[Unit]) -> int:
 
 def _told_by(site: Site, inside: Inside, probed: frozenset[int]) -> Offer:
     deadline = site.clock.deadline
-    units: dict[str, Unit] = {}
     if inside.is_windows():
-        owners: dict[str, str] = {}
-        with suppress(CannotRun, ProgramFailed):  # its ports will do
-            units, owners = windows_services(inside, deadline(GUEST_TIMEOUT))
-        listening = windows_sockets(inside, deadline(GUEST_TIMEOUT), owners)
-        # Windows itself opens and closes many UDP ports
-        automatic = {name for name, unit in units.items() if unit.is_enabled}
-        sockets = set()
-        for socket in listening.sockets:
-            if socket.protocol != TCP and socket.owner not in automatic:
-                continue
-            # and a desktop's programs talk to each other on fixed ports
-            if socket.owner == SESSION and not socket.is_reachable and socket.port not in probed:
-                continue
-            sockets.add(socket)
-        return offer_of(Listening(frozenset(sockets), listening.dynamic), units, probed)
-
+        return _told_by_windows(site, inside, probed)
     processes = read_processes(inside, deadline(GUEST_TIMEOUT))
     owners = socket_owners(inside, deadline(GUEST_TIMEOUT), processes.sockets)
     listening = with_tables(inside, deadline(GUEST_TIMEOUT), owners)
@@ -282,6 +266,30 @@ def _told_by(site: Site, inside: Inside, probed: frozenset[int]) -> Offer:
     offer = _with_programs(offer_of(listening, units, probed), processes, units)
     offer = _with_containers(offer, site, inside, units, processes)
     return replace(_with_setup(offer, site, inside, processes), idle_units=idle_units)
+
+
+def _told_by_windows(site: Site, inside: Inside, probed: frozenset[int]) -> Offer:
+    deadline = site.clock.deadline
+    units: dict[str, Unit] = {}
+    owners: dict[str, str] = {}
+    with suppress(CannotRun, ProgramFailed):  # its ports will do
+        units, owners = windows_services(inside, deadline(GUEST_TIMEOUT))
+    listening = windows_sockets(inside, deadline(GUEST_TIMEOUT), owners)
+    # Windows itself opens and closes many UDP ports
+    automatic = {name for name, unit in units.items() if unit.is_enabled}
+    sockets = set()
+    for socket in listening.sockets:
+        if socket.protocol != TCP and socket.owner not in automatic:
+            continue
+        # and a desktop's programs talk to each other on fixed ports
+        if socket.owner == SESSION and not socket.is_reachable and socket.port not in probed:
+            continue
+        sockets.add(socket)
+    offer = offer_of(Listening(frozenset(sockets), listening.dynamic), units, probed)
+    # only a copy shows whether another service starts a vendor's manual one
+    manual = offer.unsure_units - automatic
+    by_hand = {socket.port for socket in offer.sockets if socket.owner in manual} & offer.ports
+    return replace(offer, not_enabled=offer.not_enabled.union(port_name(TCP, port) for port in by_hand))
 
 
 def _with_setup(offer: Offer, site: Site, inside: Inside, processes: Processes) -> Offer:

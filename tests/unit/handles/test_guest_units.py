@@ -69,3 +69,20 @@ def test_the_port_of_a_windows_service_is_awaited_if_a_boot_starts_it(
     }
     offer = offered(replies, is_windows=True)
     assert (PORT in offer.ports, bool(offer.units)) == (is_awaited, must_run)
+
+
+@pytest.mark.parametrize(
+    ("listed", "stays_down"),
+    [
+        ("Ledger|Running|Manual|40|False|False", True),
+        ("Ledger|Running|Auto|40|False|False", False),
+        ("Ledger|Running|Auto|40|True|False", False),
+        ("TermService|Running|Manual|40|False|True", False),
+    ],
+)
+def test_no_boot_opens_the_port_of_a_vendors_manual_service(listed: str, stays_down: bool) -> None:
+    replies = {
+        "powershell -NoProfile": f"service|{listed}\r\n",
+        "netstat -ano": f"  TCP    0.0.0.0:{PORT}    0.0.0.0:0    LISTENING    40\r\n",
+    }
+    assert offered(replies, is_windows=True).would_stay_down == ({f"port {PORT}"} if stays_down else set())
