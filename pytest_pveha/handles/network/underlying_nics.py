@@ -9,6 +9,7 @@ from typing import Any
 
 from pytest_pveha.base.clock import Deadline
 from pytest_pveha.base.errors import ProtocolError
+from pytest_pveha.base.passes import once_per_pass
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell_reading import Reading, printed
 
@@ -206,7 +207,7 @@ class RingWiring:
 
 def wiring(node: Node, deadline: Deadline | None = None) -> RingWiring:
     """Return the node's links."""
-    return RingWiring(_links(node.name, node.command(deadline, *_SHOW)))
+    return once_per_pass((node, wiring), lambda: RingWiring(_links(node.name, node.command(deadline, *_SHOW))))
 
 
 def wiring_reading() -> Reading[RingWiring]:

@@ -1,4 +1,4 @@
-"""Find the guests without which the other nodes can't reach a file server: their name servers, or their gateway.
+"""Find the guests without which the other nodes can't reach a storage or the quorum device.
 
 Each start of a guest checks the connection to its storages by the server's configured name, also if they are mounted
 (pve-storage, Storage.pm, activate_storage; check_connection in NFSPlugin.pm and CIFSPlugin.pm).
@@ -9,10 +9,11 @@ from functools import cached_property
 from itertools import product
 
 from pytest_pveha.base.errors import SiteError
+from pytest_pveha.handles.guests.guest_devices import GuestNic
 from pytest_pveha.handles.network import used_servers
 from pytest_pveha.handles.network.underlying_nics import gateway_to, wiring
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.storage.storages import NFS
+from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, NFS
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.terms.lists import listed
 
@@ -36,19 +37,50 @@ class StorageAccess:
                 return cause
         return None
 
+    def why_quorum_is_lost(self) -> str | None:
+        """Return why the other nodes may lose the quorum device's vote that they need, or why we can't tell."""
+        site = self._state.site
+        if not site.layout.device or self._state.votes.left([self._lost], device=False) >= self._state.votes.needed:
+            return None
+        for node in site.nodes.named([name for name in self._state.online if name != self._lost]):
+            try:
+                guests = self._gateway(node, site.layout.device)
+            except SiteError as error:
+                return f"we couldn't read how {node.name} reaches the quorum device ({error})"
+            if guests:
+                return (
+                    f"{node.name} reaches the quorum device through {listed(guests)}, so it would lose quorum with "
+                    f"{self._lost}; give each node an address in the device's network, or a gateway outside of the "
+                    "cluster"
+                )
+        return None
+
     def _shares_of(self, sid: str) -> list[str]:
+        """Return the storages with a server that the guest needs to start. That includes its CDs and snippets."""
         hardware = self._state.hardware(sid)
-        used = {drive.storage for drive in hardware.drives} if hardware else set()
+        if hardware is None:
+            return []
         defined = self._state.storages
-        return sorted(name for name in used & defined.keys() if defined[name].type in _FILE_SERVERS)
+        used = {drive.storage for drive in hardware.drives}
+        used.update(volume.partition(":")[0] for volume in hardware.files)
+        used |= {defined[name].base for name in used & defined.keys()}
+        return sorted(name for name in used & defined.keys() if defined[name].server)
 
     def _cause(self, name: str, storage: str) -> str | None:
-        host = used_servers.host_of(self._state.storages[storage].server).lower()
+        defined = self._state.storages[storage]
+        host = used_servers.host_of(defined.server).lower()
         if not host or name not in self._state.site.nodes.names:
             return None
         node = self._state.site.nodes[name]
         try:
-            if guests := self._name_servers(node, host):
+            is_file_server = defined.type in _FILE_SERVERS
+            # the check `lifelines` refuses a cluster whose guest serves disks
+            if is_file_server and not defined.content & HOLDS_GUESTS and (guests := self._servers(node, host)):
+                return (
+                    f"it needs storage {storage} to start, and its server {listed(guests)} would fail with "
+                    f"{self._lost}; eject the CD image, or move the file to another storage"
+                )
+            if is_file_server and (guests := self._name_servers(node, host)):
                 return (
                     f"{name} can look up {host}, the server of storage {storage}, only at {listed(guests)}, which "
                     f"would fail with {self._lost}; put that name into /etc/hosts on each node, or give the nodes a "
@@ -64,6 +96,13 @@ class StorageAccess:
             return f"we couldn't read how {name} reaches {host}, the server of storage {storage} ({error})"
         return None
 
+    def _servers(self, node: Node, host: str) -> list[str]:
+        address = self._address_of(host)
+        return self._guests_with_all(node, [address]) if used_servers.is_address(address) else []
+
+    def _address_of(self, host: str) -> str:
+        return used_servers.one_address(self._state.site.nodes.named(self._state.online), host)
+
     def _name_servers(self, node: Node, host: str) -> list[str]:
         if used_servers.is_address(host) or host in used_servers.names_in_hosts(node):
             return []
@@ -72,7 +111,7 @@ class StorageAccess:
     def _gateway(self, node: Node, host: str) -> list[str]:
         if not self._may_run_a_router:
             return []
-        address = used_servers.one_address(self._state.site.nodes.named(self._state.online), host)
+        address = self._address_of(host)
         if not used_servers.is_address(address) or wiring(node).is_in_own_subnet(address):
             return []
         gateway = gateway_to(node, address)
@@ -99,7 +138,14 @@ class StorageAccess:
     @cached_property
     def _may_run_a_router(self) -> bool:
         """Whether a lost guest is in several networks. Otherwise no node is asked for its route."""
-        return any(len(hardware.networks) > 1 for hardware in self._state.read_hardware(self._guests).values())
+        guests = self._state.read_hardware(self._guests).values()
+        return any(len(guest.networks) > 1 or any(map(self._is_trunk, guest.nics)) for guest in guests)
+
+    def _is_trunk(self, nic: GuestNic) -> bool:
+        """A VLAN-aware bridge gives all VLANs to a NIC without a tag (pve-common, Network.pm)."""
+        if nic.trunks or nic.link.vlan:
+            return bool(nic.trunks)
+        return wiring(self._state.site.nodes[self._lost]).untagged_vlan(nic.link.bridge) is not None
 
     @cached_property
     def _owners(self) -> dict[str, str]:

@@ -42,12 +42,14 @@ def outlook(
     node_ids = state.site.cluster.node_ids()
     lowest_id = min(node_ids, key=node_ids.__getitem__, default="")
     fails_back_to = only_homes(state.ha.rules, state.site.nodes.names)
-    for node in state.online:
+    accesses = {node: StorageAccess(state, node) for node in state.online}
+    # without quorum, the other nodes' guests go down too
+    without_quorum = next(filter(None, map(StorageAccess.why_quorum_is_lost, accesses.values())), "")
+    for node, access in accesses.items():
         lost = outcomes(state, [node], MeasuredTimes(tasks=start_seconds_by_vmid))
         waits = _waits(lost, start_seconds_by_vmid)
         # a node that returns before its fence starts all its HA guests itself
         starts_together = sum(1 for guest in lost if guest.fate != "not-ha")
-        access = StorageAccess(state, node)
         bridges = PrivateBridges(state, node, {guest.sid: guest.nodes for guest in lost if guest.starts is not None})
         for guest in lost:
             hardware = state.hardware(guest.sid)
@@ -60,7 +62,8 @@ def outlook(
             # a restore of its backup can't show how long such a guest takes to start
             differs_from_copy = settings is not None and any(map(settings.get, _NOT_IN_A_COPY))
             hosts = _hosts(state, guest.sid, node)
-            why = guest.why or access.why_lost(guest.sid, guest.nodes) or bridges.why_cut_off(guest.sid) or ""
+            why = guest.why or access.why_lost(guest.sid, guest.nodes) or bridges.why_cut_off(guest.sid)
+            why = why or without_quorum
             if not why and hardware is None:
                 why = "we couldn't read its configuration"
             guests[guest.sid] = replace(
