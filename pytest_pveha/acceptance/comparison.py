@@ -20,7 +20,10 @@ from pytest_pveha.terms.completeness import Kind
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.lists import listed
 
-TO_DO: Final = "Undo the cause, and the job will measure again. Or accept these figures with `{command}`."
+TO_DO: Final = (
+    "Undo the cause. If the job then doesn't measure again, repeat the run without `--if-due`. "
+    "Or accept these figures with `{command}`."
+)
 
 _TERMS: Final[Mapping[str, str]] = {
     Term.FAILOVER: "the failover",

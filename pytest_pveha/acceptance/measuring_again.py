@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.proving_runs import TRIES
-from pytest_pveha.acceptance.regressions import regressions
+from pytest_pveha.acceptance.regressions import has_left, regressions
 from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.results.comparison.yardstick import Compared, rows
@@ -81,8 +81,17 @@ def _test_of(figure: Figure, run: SourceRun) -> str:
 
 
 def kinds_to_boot(site: Evidence) -> set[str]:
-    """Return the kinds of guest, ``vm`` or ``ct``, of which none has booted since an update that may slow boots."""
+    """Return the kinds of guest, ``vm`` or ``ct``, of which none was compared since an update that may slow boots.
+
+    A new guest's first boot has nothing to be compared with, and a guest that is gone has taken its figures along.
+    """
     last_boots: dict[str, SourceRun] = {}
+    booted: set[str] = set()
     for run in site.runs:
-        last_boots |= {GuestId.of(sid).kind: run for sid in run.entry.times.boots}
+        sids = [sid for sid in run.entry.times.boots if not has_left(site, sid, run)]
+        for sid in sids:
+            kind = GuestId.of(sid).kind
+            if sid in booted or kind not in last_boots:
+                last_boots[kind] = run
+        booted.update(sids)
     return {kind for kind, run in last_boots.items() if site.versions.updates_since(run.versions, Proofs.RESTORE)}

@@ -25,6 +25,7 @@ from pytest_pveha.acceptance.proving_runs import (
     with_proving_runs,
 )
 from pytest_pveha.acceptance.refusal_codes import CANNOT_BE_EMPTIED
+from pytest_pveha.acceptance.regressions import slowed_kinds
 from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.stored_ids_and_settings import same_id
@@ -219,6 +220,7 @@ def _reasons(job: _Job) -> list[_Reason]:
     # a run for a new guest would repeat all that the job has given up, unless it only restores
     is_stuck = _is_stuck(found)
     found += [reason for reason in (*job.guests(), *job.regressions()) if reason.restore or not is_stuck]
+    found += job.unfinished_comparisons({reason.restore for reason in found})
     # give everything up if the last runs were all killed
     if found and len(job.killed) >= TRIES:
         return [_Reason(f"The last {len(job.killed)} runs were killed before their end.", is_given_up=True)]
@@ -504,7 +506,8 @@ class _Job:
 
     def copies_to_compare(self, due: Collection[str]) -> Iterator[_Reason]:
         """Yield a restore of a VM and of a container, unless one is ``due`` or has booted on the present software."""
-        kinds = kinds_to_boot(self.site) - {GuestId.of(target_of(test)).kind for test in due}
+        with_a_past = filter(self.site.copied_in, map(target_of, due))
+        kinds = kinds_to_boot(self.site) - {GuestId.of(sid).kind for sid in with_a_past}
         for test in self.selected:
             sid = target_of(test)
             kind = GuestId.of(sid).kind
@@ -513,6 +516,14 @@ class _Job:
             if restores_in_vain(self.site, sid) < TRIES:
                 kinds.remove(kind)
                 yield _Reason(f"The update may have slowed the boot of {sid}.", restore=test)
+
+    def unfinished_comparisons(self, due: Collection[str]) -> Iterator[_Reason]:
+        """Yield those of the copies to compare that an aborted run has left, or that stand in for a slow guest."""
+        last_run = self.site.runs[-1]
+        for reason in self.copies_to_compare(due):
+            was_left = last_run.was_aborted and reason.restore in last_run.selected
+            if was_left or GuestId.of(target_of(reason.restore)).kind in slowed_kinds(self.record):
+                yield reason
 
     def regressions(self) -> Iterator[_Reason]:
         """Yield a reason for each worse figure that is due, and that this run can measure."""

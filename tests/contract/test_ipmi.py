@@ -352,6 +352,33 @@ def test_privilege() -> None:
     assert bench.machine.commands == ["off"]
 
 
+@pytest.mark.slow
+def test_an_idle_session_that_is_silent_is_given_up_soon() -> None:
+    """The BMC may have dropped it, and pyghmi would wait for longer than a caller does."""
+    dropped = """
+import os, threading
+from pytest_pveha.base import linux
+from pytest_pveha.handles.wire import ipmi_child
+ipmi_child.IDLE = 0
+ipmi_child.STILL_OPEN = 1
+ipmi_child.HANGS = 0  # never
+ipmi_child.PyghmiSession.open = lambda link, request: None
+ipmi_child.PyghmiSession.ask = lambda link, *words, once: threading.Event().wait()
+ipmi_child._help(0, linux.pidfd_open(os.getppid()))
+"""
+    ours, theirs = socket.socketpair()
+    with theirs:
+        helper = subprocess.Popen([sys.executable, "-c", dropped], stdin=theirs)
+    with helper, ours:
+        ours.settimeout(AMPLE)
+        ours.sendall(b'{"op": "open"}\n')
+        assert json.loads(ours.recv(1000)) == {"ok": True}
+        LiveClock().sleep(1)
+        ours.sendall(b'{"op": "ask", "netfn": 0, "command": 1, "data": [], "once": false}\n')
+        assert json.loads(ours.recv(1000))["kind"] == "timeout"
+        ours.shutdown(socket.SHUT_WR)
+
+
 def test_idle_session_is_renewed(bench: Bench) -> None:
     """A session idle for longer than a BMC keeps it is not used again, as the BMC would not answer on it."""
 

@@ -26,6 +26,24 @@ def update(world: World) -> None:
     wait(world, 60)
 
 
+def slow_restores_down(world: World) -> None:
+    """Install a proxmox-backup-client with which each restore takes far longer."""
+    package = "proxmox-backup-client"
+    world.points.replace("package_versions", lambda old, node: old | {package: f"{old[package]}+1"})
+    world.points.replace("restore_speed", lambda speed: 1 / (2 / speed + 60 / 2**33))
+    wait(world, 60)
+
+
+def retire(world: World, sid: str) -> None:
+    guest = world.guest_of(sid)
+    del world.pmxcfs.store.resources[sid]
+    wait(world, 60)
+    world.stop_guest(guest.vmid, "root@pam")
+    wait(world, 60)
+    world.restores.destroy(guest, "root@pam", purge=True)
+    wait(world, 60)
+
+
 class _RunningSite(UpdatedNodes):
     """It has started long ago."""
 

@@ -126,7 +126,7 @@ def starts_too_early(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
         if not _can_be_kept_apart(site, [guest.sid, *others]):
             return gap
         rules = " and ".join(_rule(guest.sid, other) for other in others)
-        return replace(gap, remedy=f"{gap.remedy} Or keep them apart with {rules}.")
+        return replace(gap, remedy=f"{gap.remedy} Or keep them apart with {rules}. HA may then move both.")
     if not guest.may_wait_longer:
         return None
     copied_in = site.copied_in(guest.sid)

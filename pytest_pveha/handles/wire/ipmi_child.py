@@ -40,6 +40,12 @@ LAST_WORDS = 0.5
 HANGS = 45
 """Real seconds after which a hanging request is answered with a timeout: pyghmi itself gives up after thirty."""
 
+IDLE = 10.0
+"""Real seconds without a request after which the BMC may have dropped the session. Some do so after 30 s."""
+
+STILL_OPEN = 5
+"""Real seconds in which such a session must answer. The parent then still has the time for a new login."""
+
 NO_SUITE = "no cipher suite in common"
 
 _NO_ROOM = (0x01, 0x0B)
@@ -202,8 +208,8 @@ def _serve(requests: queue.SimpleQueue[bytes], channel: int, session: PyghmiSess
     """Carry out the parent's requests on the session, and write each answer to the channel, until it says ``close``."""
     opened = False
     while True:
-        request = json.loads(requests.get())
-        signal.alarm(HANGS)  # its handler raises a Refusal of the kind timeout
+        request, seconds = _next_request(requests)
+        signal.alarm(seconds if opened else HANGS)  # its handler raises a Refusal of the kind timeout
         try:
             if request["op"] == "open":
                 session.open(request)
@@ -226,6 +232,14 @@ def _serve(requests: queue.SimpleQueue[bytes], channel: int, session: PyghmiSess
             answer = {"ok": False, "kind": kind, "text": text if kind != "protocol" else type(error).__name__}
         signal.alarm(0)
         os.write(channel, json.dumps(answer).encode() + b"\n")
+
+
+def _next_request(requests: queue.SimpleQueue[bytes]) -> tuple[dict[str, Any], int]:
+    """Wait for a request. Return it, with the seconds in which an open session must answer it."""
+    try:
+        return json.loads(requests.get(timeout=IDLE)), HANGS
+    except queue.Empty:
+        return json.loads(requests.get()), STILL_OPEN
 
 
 def _raise_timeout(*_: object) -> NoReturn:

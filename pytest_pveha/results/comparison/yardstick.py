@@ -103,6 +103,8 @@ class Yardstick:
         if slow and compared.state != "worse" and not has_recovered(now.figure, slow, [old.figure for old in usual]):
             return compared._replace(state="watch")
         self._newest[key] = compared
+        if compared.state == "better" and compared.before and compared.before.run.software != now.run.software:
+            alike = []  # or the slow times before this update would excuse the next one
         if may_be_usual and compared.state != "worse":
             self._usual[key] = [*alike, now][-RECENT:]
         return compared

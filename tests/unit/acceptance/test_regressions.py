@@ -9,6 +9,7 @@ from pytest_pveha.acceptance.comparison import what_is_worse
 from pytest_pveha.acceptance.earlier_records import newest_record
 from pytest_pveha.acceptance.measuring_again import kinds_to_boot
 from pytest_pveha.acceptance.overview import site_row
+from pytest_pveha.acceptance.regressions import slowed_kinds
 from pytest_pveha.acceptance.repetition import DueRun, due_steps
 from pytest_pveha.results.history import entry
 from pytest_pveha.results.history.figures import BOOT, Figure
@@ -88,7 +89,8 @@ def test_what_was_not_measured_again_is_not_called_no_worse(slowed: Owner, measu
 
 
 def test_a_guest_that_is_gone_is_no_regression(slowed: Owner) -> None:
-    assert what_is_worse(slowed.lab.status(guests={"vm:102": HaGuest("web", "pve1")})) == ""
+    status = slowed.lab.status(guests={"vm:102": HaGuest("web", "pve1")})
+    assert (what_is_worse(status), slowed_kinds(status), slowed_kinds(slowed.lab.status())) == ("", {"vm"}, set())
 
 
 def due(lab: Lab, days: int, **present) -> DueRun:

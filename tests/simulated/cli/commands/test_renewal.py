@@ -9,11 +9,20 @@ import pytest
 from ruamel.yaml import YAML
 
 from tests.proof.generated.first_nights import LIMIT, signed
+from tests.proof.generated.histories.changes import pass_days
 from tests.simulated.cli.commands.job_commands import FOLDER, failures, pages, status
 from tests.simulated.cli.commands.test_one_run import lost_masters, small_site
 from tests.support.lasting_site import SITE, LastingSite, lasting_site
 from tests.support.one_run import gaps_of, init
-from tests.support.renewed_site import ACCEPTANCE, add_ha_guest, newest_record, real_outage, update
+from tests.support.renewed_site import (
+    ACCEPTANCE,
+    add_ha_guest,
+    newest_record,
+    real_outage,
+    retire,
+    slow_restores_down,
+    update,
+)
 from tests.support.signer import vouched_for
 from tests.support.spared_site import crashes, moves
 from tests.support.warm_start import Ended
@@ -99,6 +108,21 @@ class TestAfterANewContainer:
         assert first.returncode == 6
         with accepted.branch():
             assert accepted.type(*JOB, "--pveha-fail-on=incomplete", limit=LIMIT).returncode == 6
+
+
+def test_neither_a_new_guest_nor_a_retired_one_hides_a_regression(accepted: LastingSite) -> None:
+    def worse_after_the_job() -> set[str]:
+        accepted.call(pass_days, 7)
+        assert accepted.type(*JOB, "--pveha-fail-on=regression", limit=LIMIT).returncode == 9
+        rows = newest_record(accepted)["comparison"]["figures"]
+        return {sid for row in rows if row["state"] == "worse" for sid in row["subjects"]}
+
+    with accepted.branch():
+        accepted.call(add_ha_guest, 102, 104, "pve2")
+        accepted.call(slow_restores_down)
+        assert worse_after_the_job() == {"vm:101", "ct:103"}
+        accepted.call(retire, "vm:101")
+        assert worse_after_the_job() == {"vm:102", "ct:103"}
 
 
 def outages(site: LastingSite) -> list[tuple[list[str], list[str]]]:

@@ -31,6 +31,12 @@ def test_a_worse_figure_never_becomes_usual_by_itself() -> None:
     assert worse(*SLOWED, run(3, figure(75))) == []
 
 
+@pytest.mark.parametrize(("version", "found"), [("2", [("r2", "r3")]), ("1", [])])
+def test_what_an_update_has_made_faster_is_usual_from_then_on(version: str, found: list[tuple[str, str]]) -> None:
+    first = run(1, figure(40), software={"qemu-server": "1"})
+    assert worse(first, run(2, figure(12), software={"qemu-server": version}), run(3, figure(40))) == found
+
+
 def test_later_runs_are_compared_with_accepted_figures() -> None:
     assert worse(*SLOWED, accepted=("02",)) == worse(*SLOWED, run(3, figure(101)), accepted=("02",)) == []
     assert worse(*SLOWED, run(3, figure(130)), accepted=("02",)) == [("r2", "r3")]
