@@ -95,3 +95,9 @@ def kinds_to_boot(site: Evidence) -> set[str]:
                 last_boots[kind] = run
         booted.update(sids)
     return {kind for kind, run in last_boots.items() if site.versions.updates_since(run.versions, Proofs.RESTORE)}
+
+
+def was_copied_before_update(site: Evidence, sid: str) -> bool:
+    """Return whether the guest's newest copy is older than an update that may slow boots."""
+    run = site.copied_in(sid)
+    return run is not None and bool(site.versions.updates_since(run.versions, Proofs.RESTORE))

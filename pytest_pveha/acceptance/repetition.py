@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from pytest_pveha.acceptance.exceptions import excepted
 from pytest_pveha.acceptance.known_boots import had_boot, has_boot, timed_in
-from pytest_pveha.acceptance.measuring_again import kinds_to_boot, new_measurements
+from pytest_pveha.acceptance.measuring_again import kinds_to_boot, new_measurements, was_copied_before_update
 from pytest_pveha.acceptance.model import READY, Status
 from pytest_pveha.acceptance.new_services import has_new_service_since
 from pytest_pveha.acceptance.node_turns import node_turns, nodes_to_lose
@@ -506,12 +506,12 @@ class _Job:
 
     def copies_to_compare(self, due: Collection[str]) -> Iterator[_Reason]:
         """Yield a restore of a VM and of a container, unless one is ``due`` or has booted on the present software."""
-        with_a_past = filter(self.site.copied_in, map(target_of, due))
+        with_a_past = [sid for sid in map(target_of, due) if was_copied_before_update(self.site, sid)]
         kinds = kinds_to_boot(self.site) - {GuestId.of(sid).kind for sid in with_a_past}
         for test in self.selected:
             sid = target_of(test)
             kind = GuestId.of(sid).kind
-            if kind not in kinds or test != self.site.restore_test(sid) or not self.site.copied_in(sid):
+            if kind not in kinds or test != self.site.restore_test(sid) or not was_copied_before_update(self.site, sid):
                 continue
             if restores_in_vain(self.site, sid) < TRIES:
                 kinds.remove(kind)

@@ -120,9 +120,9 @@ def test_neither_a_new_guest_nor_a_retired_one_hides_a_regression(accepted: Last
     with accepted.branch():
         accepted.call(add_ha_guest, 102, 104, "pve2")
         accepted.call(slow_restores_down)
-        assert worse_after_the_job() == {"vm:101", "ct:103"}
-        accepted.call(retire, "vm:101")
         assert worse_after_the_job() == {"vm:102", "ct:103"}
+        accepted.call(retire, "vm:102")
+        assert worse_after_the_job() == {"vm:101", "ct:103"}
 
 
 def outages(site: LastingSite) -> list[tuple[list[str], list[str]]]:
