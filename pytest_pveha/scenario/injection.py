@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from pytest_pveha.base.clock import SECOND
-from pytest_pveha.base.errors import CantTell, NotMet, NotThere, SiteError, WrongMachine
+from pytest_pveha.base.errors import CantTell, NotMet, NotThere, PreflightRefused, SiteError, WrongMachine
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.faults.safety.dead_man import DeadMen
@@ -210,6 +210,13 @@ class Injection:
         with self._injected(pending):
             yield
 
+    def _read_offers(self, fault: Fault) -> None:
+        try:
+            self._restarted.before(fault)
+        except PreflightRefused:
+            self._guard.interlock(fault.reach, ())  # it may know why we can't ask the guests, such as a lost quorum
+            raise
+
     @contextmanager
     def _watched_fault(self, pending: _PendingFault) -> Iterator[None]:
         """Warn people, check that the site would survive, start the watchers, and keep the fault active in the block.
@@ -221,7 +228,7 @@ class Injection:
         victims = pending.request.victims
         self._wait_for_earlier_recoveries(pending)
         if not pending.active_faults:
-            self._restarted.before(fault)
+            self._read_offers(fault)
         self._watch.networks.watch(fault)
         bmc_logs = self._mark_bmc_logs(pending)
         self.journals.mark()
