@@ -18,6 +18,7 @@ _LASTS: Final = timedelta(minutes=15)
 _AS_A_WHOLE: Final = ("verdict", "software", "unchecked", "inventory_sha256", "key", "exceptions", "incidents")
 _IN_PART: Final = {
     "results": ("id", "verdict"),
+    "scenarios": ("id", "state"),
     "earlier_rejections": ("id", "run"),
     "objections": ("code", "subject"),
     "warnings": ("code", "subject"),

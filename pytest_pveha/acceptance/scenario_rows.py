@@ -13,7 +13,7 @@ from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.scenario_table import SCENARIOS, Each, Need, Scenario
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
 from pytest_pveha.acceptance.stored_record import ScenarioRow, stamp
-from pytest_pveha.inventory.power import controls
+from pytest_pveha.inventory.power import nodes_without_bmc
 from pytest_pveha.judge import display_names
 from pytest_pveha.results.history.present_site import CheckAnswer
 from pytest_pveha.results.report.result_texts import EXCEPTED, FAILED, OPEN, PROVEN, UNCLEAR, caveat
@@ -62,8 +62,10 @@ class _Decider:
 
     def row(self, scenario: Scenario) -> ScenarioRow:
         answer = self._by_todays_check(scenario) or self._objection(scenario) or self._proof(scenario)
-        if answer.state == PROVEN and (lacking := self._beyond_its_tests(scenario)):
+        if answer.state == PROVEN and (lacking := self._beyond_its_tests(scenario, answer.run)):
             answer = _Answer(EXCEPTED if self._lacks_only_excepted_guests(scenario) else OPEN, lacking)
+        if answer.state == PROVEN and not scenario.classic and (waived := self._why_waived(scenario)):
+            answer = _Answer(OPEN, waived)
         if answer.state != PROVEN:
             return ScenarioRow(scenario.id, scenario.name, answer.state, answer.why, **stamp(answer.run))
         if answer.run is None:
@@ -125,11 +127,22 @@ class _Decider:
                 return _Answer(UNCLEAR, _about(result), result.run)
         return None
 
+    def _why_waived(self, scenario: Scenario) -> str:
+        """A waiver ends a rejection and silences a check, but it proves nothing."""
+        for excused in self._site.tests.left_out.values():
+            if excused.outcome is Outcome.WAIVED and scenario.concerns(excused.scenario):
+                return f"It is waived: {words.sentence(excused.explanation)}"
+        return ""
+
     def _by_todays_check(self, scenario: Scenario) -> _Answer | None:
         """Return what its readiness check has answered for this record. A failed test of it counts all the same."""
-        if not scenario.check or not self._site.present.is_live:
+        if not scenario.check:
             return None
-        answer = self._of_check(scenario, self._site.present.checks, None)
+        if self._site.present.is_live:
+            answer = self._of_check(scenario, self._site.present.checks, None)
+        else:  # the last look can't prove anything for today, but what it found stays
+            answer = self._of_check(scenario, self._site.checks, None)
+            answer = answer if answer and answer.state != PROVEN else None
         return answer and (self._objection(scenario) or answer)
 
     def _of_check(self, scenario: Scenario, checks: Sequence[CheckAnswer], run: SourceRun | None) -> _Answer | None:
@@ -155,7 +168,7 @@ class _Decider:
             return self._of_gate(scenario)
         return self._of_repetition()
 
-    def _beyond_its_tests(self, scenario: Scenario) -> str:
+    def _beyond_its_tests(self, scenario: Scenario, run: SourceRun | None) -> str:
         """Return what the row's words say, and its passed tests don't show."""
         if scenario.id == "power-cut" or (scenario.id == "second-site" and self._is_standby):
             unproven = [guest.name for guest in self._status.of(Kind.GUEST) if guest.state is not State.PROVEN]
@@ -165,9 +178,11 @@ class _Decider:
             return f"The check passed, but {listed(stuck)} wouldn't fail over."
         if scenario.id == "restore" and not self._has_timed_a_real_restore():
             return "The test passed, but it restored only a test guest."
-        without_bmc = [name for name, node in controls(self._site.inventory.model).items() if not node.bmc]
+        without_bmc = nodes_without_bmc(self._site.inventory.model)
         if scenario.id == "fence-command" and without_bmc:
             return f"The test passed, but there is no BMC for {listed(without_bmc)}."
+        if scenario.id == "fence-command" and run and run.opened.without_bmc:
+            return f"The test passed before {listed(run.opened.without_bmc)} had a BMC."
         return ""
 
     def _lacks_only_excepted_guests(self, scenario: Scenario) -> bool:

@@ -2,12 +2,15 @@
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
+from typing import Final
 
-from pytest_pveha.acceptance.fencing_and_runbook import questions
 from pytest_pveha.acceptance.sealed_runs import Result
 from pytest_pveha.acceptance.stored_record import WarningRow, stamp
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.terms.verdicts import GATE
+
+_HAVE_A_ROW: Final = ("fence-network", "runbook")
+"""The checks whose findings are in the rows of their scenarios."""
 
 
 def warnings(site: Evidence) -> list[WarningRow]:
@@ -45,10 +48,9 @@ def _newest(results: Iterable[Result]) -> list[WarningRow]:
 
 
 def _of_today(site: Evidence) -> Iterator[WarningRow]:
-    """Yield the newest checks' findings, except those that the record lists as questions or objections."""
-    questioned = {question.id for question in questions(site)}
+    """Yield the newest checks' findings, except those that the record lists as scenarios or objections."""
     objections = {objection.finding for objection in site.objections}
     for check in site.checks:
         for finding in site.inventory.levels.of(check.findings):
-            if check.id not in questioned and finding not in objections:
+            if check.id not in _HAVE_A_ROW and finding not in objections:
                 yield WarningRow(finding.code, finding.headline, finding.subject, finding.remedy)

@@ -32,6 +32,10 @@ def means_of(node: Switched) -> Means:
     return "bmc" if node.bmc else "pdu" if node.pdu else "operator" if node.operator else "none"
 
 
+def nodes_without_bmc(inventory: Inventory) -> list[str]:
+    return [name for name, node in controls(inventory).items() if not node.bmc]
+
+
 def controls(inventory: Inventory) -> dict[str, Controls]:
     """Return each node's controls, with those that a simulated site supplies.
 

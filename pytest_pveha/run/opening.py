@@ -12,6 +12,7 @@ from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.objectives import as_json
+from pytest_pveha.inventory.power import nodes_without_bmc
 from pytest_pveha.logbook.kinds import (
     Draw,
     EarlierRuns,
@@ -76,6 +77,7 @@ def opening_line(
         scenarios=plan.scenarios,
         without_turn=plan.staging.without_turn,
         bonded_nodes=plan.staging.bonded_nodes,
+        without_bmc=tuple(nodes_without_bmc(inventory.model)),
         objectives=as_json(inventory),
         guests=found_to_json(inventory.found),
         guests_before=found_to_json(plan.history.guests(when_tested=True)),

@@ -64,9 +64,15 @@ class NewestResults(SiteAsSeen):
 
     @property
     def _described_parts(self) -> set[str]:
-        """Which of the blocks that a classic test needs the inventory has now."""
+        """Which of the blocks that tests need the inventory has now."""
         model = self.inventory.model
-        blocks = {"ceph": model.ceph, "backup.restore": model.backup.restore if model.backup else None}
+        blocks = {
+            "ceph": model.ceph,
+            "backup.restore": model.backup.restore if model.backup else None,
+            "quorum_device": model.quorum_device,
+            "replication": model.replication,
+            "storages": model.served or None,
+        }
         return {name for name, block in blocks.items() if block is not None}
 
     @cached_property

@@ -95,6 +95,8 @@ class RunOpen(LineData):
     """Why some nodes weren't chosen for tests."""
     bonded_nodes: Omitted[Sequence[str] | None] = None
     """The nodes on which a guests' network may go over a bond; None if the run didn't look."""
+    without_bmc: Omitted[Sequence[str]] = ()
+    """The nodes for which the inventory names no BMC."""
     objectives: Mapping[str, Any] = field(default_factory=dict)
     guests: Omitted[Mapping[str, Any] | None] = None
     """The cluster's guests, if the inventory selects them by rules."""

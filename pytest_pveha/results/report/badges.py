@@ -72,9 +72,8 @@ def of_run(verdict: str) -> Badge:
 
 def of_record(verdict: str) -> Badge:
     """Return the badge of a record's verdict. Whatever has neither passed nor failed is not accepted yet."""
-    shown = of_run(verdict)
-    if words.word(verdict) in _VERDICTS:
-        return shown
+    if (word := words.word(verdict)) in _VERDICTS:
+        return replace(badge(verdict), text=_VERDICTS[word])
     return replace(badge(result_texts.OPEN), text="Not accepted yet")
 
 

@@ -82,6 +82,33 @@ def test_a_related_test_can_fail_a_proven_row(lab: Lab, verdict: str, state: str
     assert (row.state, row.run) == (state, "r4")
 
 
+def waive(lab: Lab, test: str) -> None:
+    lab.blocks["waivers"] = [{"test": test, "reason": "later", "owner": "me", "expires": "2027-01-01"}]
+
+
+def test_a_waived_rejection_proves_nothing(lab: Lab) -> None:
+    for node in NODES:
+        reset(lab, node)
+    hang = "suites/nodes/test_hang.py::test_hang_of_one_node[other-1]"
+    lab.run(test=hang, fault="daemons-frozen", judged=passed(hang, "recovery_time", verdict="rejected"))
+    waive(lab, hang)
+    assert rows(lab)["watchdog"].state == "not proven yet"
+
+
+def test_a_waived_check_proves_nothing(lab: Lab) -> None:
+    test = "suites/readiness/test_organisation.py::test_runbook_is_known"
+    lab.run(not_selected=[{"id": test}])
+    waive(lab, test)
+    assert rows(lab, **look(CheckAnswer("runbook")))["runbook"].state == "not proven yet"
+
+
+@pytest.mark.parametrize(("without_bmc", "state"), [([], "proven"), (["pve3"], "not proven yet")])
+def test_a_bmc_that_came_after_the_test_is_untried(lab: Lab, without_bmc: list[str], state: str) -> None:
+    test = "suites/fencing/test_fence_paths.py::test_every_node_reaches_every_bmc"
+    lab.run(test=test, judged=passed(test, "broken_paths", 0), without_bmc=without_bmc)
+    assert rows(lab)["fence-command"].state == state
+
+
 def test_a_restart_in_time_needs_each_guest(lab: Lab) -> None:
     lab.run()
     assert rows(lab)["power-cut"].state == "not proven yet"

@@ -346,11 +346,17 @@ def test_the_record_has_the_worst_time_and_each_nodes(lab: Lab) -> None:
 
 
 def test_fencing_and_the_runbook_have_a_row_each(lab: Lab) -> None:
-    lab.run(test="suites/fencing/test_fence_paths.py::test_every_node_reaches_every_bmc")
+    paths = "suites/fencing/test_fence_paths.py::test_every_node_reaches_every_bmc"
+    checks = [{"id": "suites/readiness/test_organisation.py::test_fencing_network_is_apart"}]
+    lab.run(test=paths, judged=passed(paths, "broken_paths", 0), not_selected=checks)
     shared = CheckAnswer("fence-network", (Finding("fence-network", "warning", "rejected", "they share a switch"),))
-    answered = lab.combined(**look(shared, CheckAnswer("runbook"))).questions
-    assert [question.word for question in answered] == ["proven", "not proven yet", "proven"]
-    assert lab.combined(days=90).questions[0].word == "not proven yet"
+    states = {row.id: row.state for row in lab.combined(**look(shared, CheckAnswer("runbook"))).scenarios}
+    assert [states[row] for row in ("fence-command", "fence-network", "runbook")] == [
+        "proven",
+        "not proven yet",
+        "proven",
+    ]
+    assert {row.id: row.state for row in lab.combined(days=90).scenarios}["fence-command"] == "not proven yet"
 
 
 def test_a_readiness_run_that_was_repeated_isnt_read(lab: Lab) -> None:
