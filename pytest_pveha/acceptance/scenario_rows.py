@@ -19,6 +19,7 @@ from pytest_pveha.results.history.present_site import CheckAnswer
 from pytest_pveha.results.report.result_texts import EXCEPTED, FAILED, OPEN, PROVEN, UNCLEAR, caveat
 from pytest_pveha.terms import words
 from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.guest_id import is_guest
 from pytest_pveha.terms.left_out import RULED_OUT
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.scenarios import PARTS, POWER_LOSS, STANDBY_DRILL
@@ -174,6 +175,9 @@ class _Decider:
             unproven = [guest.name for guest in self._status.of(Kind.GUEST) if guest.state is not State.PROVEN]
             if unproven:
                 return f"The test passed, but we haven't proven that {listed(unproven)} would be back in time."
+        is_about_a_failure = run is not None and not scenario.check and scenario.id != "restore"
+        if is_about_a_failure and self._is_unready:
+            return "The test passed, but the cluster isn't ready for a failure today."
         if scenario.id == "local-storage" and (stuck := self._without_failover()):
             return f"The check passed, but {listed(stuck)} wouldn't fail over."
         if scenario.id == "restore" and not self._has_timed_a_real_restore():
@@ -184,6 +188,11 @@ class _Decider:
         if scenario.id == "fence-command" and run and run.opened.without_bmc:
             return f"The test passed before {listed(run.opened.without_bmc)} had a BMC."
         return ""
+
+    @cached_property
+    def _is_unready(self) -> bool:
+        blocking = [objection for objection in self._site.objections if objection.blocks and not objection.restore]
+        return any(not is_guest(objection.finding.subject) for objection in blocking)
 
     def _lacks_only_excepted_guests(self, scenario: Scenario) -> bool:
         states = {guest.state for guest in self._status.of(Kind.GUEST)}
@@ -264,7 +273,8 @@ class _Decider:
             return _Answer(PROVEN, run=shown[-1].run)
         newest_runs: dict[str, SourceRun] = {}
         for result in shown:
-            newest_runs |= dict.fromkeys(result.targets, result.run)
+            targets = [target for target in result.targets if not self._site.is_another_guest(target, result.run)]
+            newest_runs |= dict.fromkeys(targets, result.run)
         subjects = self._subjects(need.each)
         if not subjects:
             return _Answer(NOT_TESTED, f"Not tested: {PARTS[need.parts[0]].title}.")

@@ -82,6 +82,14 @@ def test_a_related_test_can_fail_a_proven_row(lab: Lab, verdict: str, state: str
     assert (row.state, row.run) == (state, "r4")
 
 
+@pytest.mark.parametrize(("blocks", "state"), [(True, "not proven yet"), (False, "proven")])
+def test_no_failure_is_proven_while_a_check_blocks_the_cluster(lab: Lab, blocks: bool, state: str) -> None:
+    for node in NODES:
+        reset(lab, node)
+    stopped = CheckAnswer("ha-active", (found("no LRM runs"),), blocks=blocks)
+    assert rows(lab, **look(stopped))["watchdog"].state == state
+
+
 def waive(lab: Lab, test: str) -> None:
     lab.blocks["waivers"] = [{"test": test, "reason": "later", "owner": "me", "expires": "2027-01-01"}]
 
