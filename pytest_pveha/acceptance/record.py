@@ -8,6 +8,7 @@ from pytest_pveha.acceptance import standby, stored_record
 from pytest_pveha.acceptance.attestation import completeness
 from pytest_pveha.acceptance.changes import differences
 from pytest_pveha.acceptance.concessions import lowered, relaxed
+from pytest_pveha.acceptance.fencing_and_runbook import questions
 from pytest_pveha.acceptance.model import Proof, Requirement, Status, worst_first
 from pytest_pveha.acceptance.owners_answer import owners_answer
 from pytest_pveha.acceptance.proving import cables
@@ -68,7 +69,8 @@ def combine(status: Status) -> Record:
         classic=[] if model.standby else [_classic(status, result) for result in site.classics],
         undescribed=site.undescribed,
         proofs=list(_proofs(status)),
-        scenarios=scenario_rows(status),
+        scenarios=(rows := scenario_rows(status)),
+        questions=questions(rows),
         objections=[objection.finding for objection in site.objections],
         standby=standby.takeovers(site) if model.standby else None,
         come_back=_come_back(status),

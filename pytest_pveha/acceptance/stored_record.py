@@ -156,6 +156,14 @@ class ScenarioRow(OfRun):
 
 
 @dataclass(frozen=True)
+class Question:
+    id: str
+    name: str
+    word: str
+    note: str
+
+
+@dataclass(frozen=True)
 class Relaxed(OfRun):
     objective: str
     old: float | None
@@ -442,6 +450,7 @@ class Record:
     """The classic tests that only the inventory leaves out, each with a sentence."""
     proofs: Sequence[ProofRow]
     scenarios: Sequence[ScenarioRow]
+    questions: Sequence[Question]
     objections: Sequence[Finding]
     standby: Takeovers | None
     come_back: Forecasts | None

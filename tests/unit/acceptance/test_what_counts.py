@@ -350,7 +350,9 @@ def test_fencing_and_the_runbook_have_a_row_each(lab: Lab) -> None:
     checks = [{"id": "suites/readiness/test_organisation.py::test_fencing_network_is_apart"}]
     lab.run(test=paths, judged=passed(paths, "broken_paths", 0), not_selected=checks)
     shared = CheckAnswer("fence-network", (Finding("fence-network", "warning", "rejected", "they share a switch"),))
-    states = {row.id: row.state for row in lab.combined(**look(shared, CheckAnswer("runbook"))).scenarios}
+    record = lab.combined(**look(shared, CheckAnswer("runbook")))
+    states = {row.id: row.state for row in record.scenarios}
+    assert [question.word for question in record.questions] == ["proven", "not proven yet", "proven"]
     assert [states[row] for row in ("fence-command", "fence-network", "runbook")] == [
         "proven",
         "not proven yet",
