@@ -81,7 +81,7 @@ def _test_of(figure: Figure, run: SourceRun) -> str:
 
 
 def kinds_to_boot(site: Evidence) -> set[str]:
-    """Return the kinds of guest, ``vm`` or ``ct``, of which none was compared since an update that may slow boots.
+    """Return the kinds of guest, ``vm`` or ``ct``, whose boot we must time again after an update.
 
     A new guest's first boot has nothing to be compared with, and a guest that is gone has taken its figures along.
     """
@@ -98,6 +98,6 @@ def kinds_to_boot(site: Evidence) -> set[str]:
 
 
 def was_copied_before_update(site: Evidence, sid: str) -> bool:
-    """Return whether the guest's newest copy is older than an update that may slow boots."""
+    """Return whether the guest was last restored before an update that may slow boots."""
     run = site.copied_in(sid)
     return run is not None and bool(site.versions.updates_since(run.versions, Proofs.RESTORE))

@@ -48,7 +48,7 @@ def _newest(results: Iterable[Result]) -> list[WarningRow]:
 
 
 def _of_today(site: Evidence) -> Iterator[WarningRow]:
-    """Yield the newest checks' findings, except those that the record lists as scenarios or objections."""
+    """Yield what the latest checks have found, unless the record shows it elsewhere."""
     objections = {objection.finding for objection in site.objections}
     for check in site.checks:
         for finding in site.inventory.levels.of(check.findings):

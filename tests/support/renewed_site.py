@@ -27,7 +27,7 @@ def update(world: World) -> None:
 
 
 def slow_restores_down(world: World) -> None:
-    """Install a proxmox-backup-client with which each restore takes far longer."""
+    """Update proxmox-backup-client to a version that restores slowly."""
     package = "proxmox-backup-client"
     world.points.replace("package_versions", lambda old, node: old | {package: f"{old[package]}+1"})
     world.points.replace("restore_speed", lambda speed: 1 / (2 / speed + 60 / 2**33))

@@ -64,7 +64,7 @@ class NewestResults(SiteAsSeen):
 
     @property
     def _described_parts(self) -> set[str]:
-        """Which of the blocks that tests need the inventory has now."""
+        """The inventory's optional blocks that tests depend on."""
         model = self.inventory.model
         blocks = {
             "ceph": model.ceph,

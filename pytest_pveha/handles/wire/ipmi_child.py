@@ -41,7 +41,7 @@ HANGS = 45
 """Real seconds after which a hanging request is answered with a timeout: pyghmi itself gives up after thirty."""
 
 IDLE = 10.0
-"""Real seconds without a request after which the BMC may have dropped the session. Some do so after 30 s."""
+"""The BMC may have dropped a session that was idle for this many real seconds."""
 
 STILL_OPEN = 5
 """Real seconds in which such a session must answer. The parent then still has the time for a new login."""
@@ -235,7 +235,7 @@ def _serve(requests: queue.SimpleQueue[bytes], channel: int, session: PyghmiSess
 
 
 def _next_request(requests: queue.SimpleQueue[bytes]) -> tuple[dict[str, Any], int]:
-    """Wait for a request. Return it, with the seconds in which an open session must answer it."""
+    """Return the next request and its timeout, which is shorter if the session was idle."""
     try:
         return json.loads(requests.get(timeout=IDLE)), HANGS
     except queue.Empty:
