@@ -36,4 +36,8 @@ def delay(load: float, others: Iterable[float], count: int) -> float:
 def load_of(boot: Timed | None) -> BootLoad | None:
     """Return the load of the boot in a group that counts; None if no group has timed the guest."""
     group = (boot.shared or boot.group) if boot else None
-    return group.load if group else None
+    if boot is None or group is None or group.load is None:
+        return None
+    if boot.by == Timed.RESTART and not (boot.shared or boot.after_failover):  # no other boot has delayed that restart
+        return BootLoad(max(group.load.own, boot.high))
+    return group.load

@@ -136,19 +136,11 @@ def _restored_to_storage_of_others(facts: RunFacts, guests: Mapping[str, GuestOu
 def _in_largest_group(copies: Sequence[Timed]) -> SharedBoot | None:
     """Return the slowest of the boots that copies completed among others, with the size of the largest group."""
     timings = [timed for timed in copies if timed.group and timed.group.copies > 1]
-    timings = [timed for timed in timings if not timed.unfinished and (not timed.missing or _only_asked_in_vain(timed))]
+    timings = [timed for timed in timings if not (timed.unfinished or timed.missing)]
     if not timings:
         return None
     largest = max((timed.group for timed in timings if timed.group), key=lambda group: group.copies)
     return SharedBoot(largest.copies, max(timed.high for timed in timings), timings[0].run, largest.load)
-
-
-def _only_asked_in_vain(copy: Timed) -> bool:
-    """Return whether the copy lacked a machine. One that has got other copies was restarted, so its hold isn't timed.
-
-    A restart may then prove the guest, but only the copy shows how much other boots slow its system down.
-    """
-    return copy.group is not None and bool(copy.group.unmet)
 
 
 def _with_facts_of_copy(boot: Timed, line: BootLine) -> Timed:

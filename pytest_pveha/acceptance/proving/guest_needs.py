@@ -111,7 +111,7 @@ def crowded(site: Evidence, guest: GuestRecovery, rto: float) -> ProofGap:
     """Return the gap of a guest that other boots may make late. A new restore helps only if those have come since."""
     copied_in = site.copied_in(guest.sid)
     then = copied_in.forecasts.get(guest.sid) if copied_in else None
-    if then and then.outlook.delay is not None and then.latest > rto:
+    if guest.needs.is_declared or (then and then.outlook.delay is not None and then.latest > rto):
         return gaps.NO_ROOM_TOGETHER(latest=guest.latest, rto=rto)
     return gaps.MORE_GUESTS()
 
