@@ -56,11 +56,19 @@ class _Start:
     booted: int = 0
     """When its system had finished, if that was seen before we connected it."""
 
-    def slower_than(self, other: _Start) -> int:
-        """Return how much longer the system took to respond or to finish than in the other start."""
-        delays = [0, (self.responded - self.began) - (other.responded - other.began)]
+    def slower_than(self, other: _Start, other_ended: int, alone_since: int) -> int:
+        """Return how much longer this start's boot would have taken than the other one, which has ended.
+
+        Unless both have shown the end of their system's boot, all of it counts as slowed like its first response. Other
+        boots delay it only until ``alone_since``.
+        """
+        first_response = other.responded - other.began
+        delays = [0, (self.responded - self.began) - first_response]
         if self.booted and other.booted:
             delays.append((self.booted - self.began) - (other.booted - other.began))
+        elif first_response > 0:
+            in_proportion = max(delays) * (other_ended - other.began) // first_response
+            delays.append(min(in_proportion, alone_since - self.began))
         return max(delays)
 
 
@@ -171,17 +179,20 @@ class Member(OneCopy):
         """Wait until the copy has run for so many seconds, or for its hold if that is shorter."""
         has_run = (self._clock.now().mono - self.started_at) / SECOND
         left = min(seconds, self.hold, self.copy.patience) - has_run
-        if left <= 0:
+        yield from self._pause(left, f"we watch whom the copy of {self.sid} asks for")
+
+    def _pause(self, seconds: float, why: str) -> Steps[None]:
+        if seconds <= 0:
             return
-        end = self._clock.deadline(left)
+        end = self._clock.deadline(seconds)
 
         def ask(_: Observer) -> Answer:
-            return yes("it has") if end.expired() else no(f"we watch whom the copy of {self.sid} asks for")
+            return yes("it has") if end.expired() else no(why)
 
         with self._telling_its_end():
-            self._expect_end(left)
-            limit = left + self.copy.patience
-            yield from self.wait_for(Condition(f"the copy of {self.sid} has run long enough", ask, limit=limit))
+            self._expect_end(seconds)
+            limit = seconds + self.copy.patience
+            yield from self.wait_for(Condition(f"the copy of {self.sid} has waited long enough", ask, limit=limit))
 
     def compare_after_its_hold(self) -> Steps[None]:
         """Compare the copy's services again after its hold, because one may fail only when its connection times out."""
@@ -201,23 +212,24 @@ class Member(OneCopy):
             self._expect_end(hold.remaining())
             yield from self.wait_for(Condition(f"the copy of {self.sid} keeps its services", ask, limit=limit))
 
-    def restart(self, until_help: UntilHelp) -> Steps[None]:
-        """Stop the copy, start it again, and follow that boot. A failure says nothing against its backup."""
+    def restart(self, until_help: UntilHelp, pause: float = 0.0) -> Steps[None]:
+        """Stop the copy, start it after that pause, and follow its boot. A failure says nothing against its backup."""
         self._run.site.copies.stop(self.copy.sid, self.copy.node, self._clock.deadline(READ))
         try:
             yield copies.stopped(self.copy)
+            yield from self._pause(pause, f"the copy of {self.sid} lets the guests that need it start first")
             copies.keep_apart(self._observer, self.copy)
             yield from self._start(self.wait_for)
         except NotMet as error:
             raise CantTell(f"the copy of {self.sid} boots a second time", 0.0, error.last_seen) from None
         yield from self.follow(until_help)
 
-    def boot_aside(self) -> Steps[None]:
+    def boot_aside(self, pause: float) -> Steps[None]:
         """Restart the copy only to see when it is back. Its earlier boot stays the one that counts."""
         watch = self.watch
         starts = len(self._starts)
         self.back_again_at = 0
-        yield from self.restart(lambda _: inf)
+        yield from self.restart(lambda _: inf, pause)
         if self.watch is not None and self.watch.answer.verdict == "yes":
             self.back_again_at = self.watch.at
         self.watch = watch
@@ -263,7 +275,7 @@ class Member(OneCopy):
             group = replace(group, had_less_memory=bool(copy.less_memory))
             queued = self._queued if alone_since or self.waited_for_ports else 0
             line = replace(line, group=group, queued=queued, alone_since=alone_since)
-            replace(line, held_back=self._held_back(line.at)).write_to(self._observer.write)
+            replace(line, held_back=self._held_back(line.at, alone_since)).write_to(self._observer.write)
             self._check(has_booted(copy, self.watch))
         for check in (same_content(copy), *lacking_disks(copy), *application(copy), untouched(copy)):
             self._check(check)
@@ -279,14 +291,14 @@ class Member(OneCopy):
         finally:
             self._observer.expected_ends.pop(self.sid, None)
 
-    def _held_back(self, end: int) -> int:
+    def _held_back(self, end: int, alone_since: int) -> int:
         """Return how much of the time since its first start wasn't its own boot.
 
         Its last start had all that it needs, but not the load of the whole group. So that delay is added.
         """
         first = self._starts[0]
         last = self._starts[-1]
-        own_boot = end - last.began + first.slower_than(last)
+        own_boot = end - last.began + first.slower_than(last, end, alone_since)
         return max(0, end - first.began - own_boot)
 
     def _start(self, waiting: Waiting) -> Steps[None]:

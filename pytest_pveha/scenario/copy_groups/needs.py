@@ -12,13 +12,12 @@ after a name lookup, we still see whether it waits for those.
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from itertools import chain
 from math import inf
 from typing import Final, NamedTuple
 
 from pytest_pveha.base.clock import READ, SECOND
 from pytest_pveha.handles.backup import neighbour
-from pytest_pveha.handles.backup.neighbour import Request
+from pytest_pveha.handles.backup.neighbour import Heard, Request
 from pytest_pveha.logbook.kinds import GroupBoot
 from pytest_pveha.observe.concurrent_waits import Steps, side_by_side
 from pytest_pveha.observe.observer import Observer
@@ -57,6 +56,10 @@ class _Story:
     """When the present round began."""
     requests: Mapping[str, Request] = field(default_factory=dict)
     """What it had asked of each address when we last looked."""
+    ports: Mapping[str, Collection[tuple[str, int]]] = field(default_factory=dict)
+    """The protocols and ports of those requests."""
+    withheld_ports: dict[str, Collection[tuple[str, int]]] = field(default_factory=dict)
+    """For each peer's address, the ports for which it had asked before it got that."""
     asked_since: dict[str, int] = field(default_factory=dict)
     """When we first saw it ask for each address."""
     pause_before: dict[str, float] = field(default_factory=dict)
@@ -166,7 +169,7 @@ class Needs:
                 break
         # the hold has hidden how long these boot by themselves
         waiting = [member for member in self._members.values() if self._has_waited(member) and not member.is_needed]
-        self._time_unseen_services(waiting)
+        self._boot_before_needs(waiting)
         self._take(member.by_itself(member.restart(lambda _: inf)) for member in waiting if member.is_there)
 
     def result(self, member: Member, copies: int) -> GroupBoot:
@@ -219,35 +222,49 @@ class Needs:
             return _Reaction()
         return _Reaction(resumes=max(_SHORTEST_PAUSE, *(story.pause_before[address] for address in unreached)))
 
-    # --- services that a need's boot hasn't timed
+    # --- services that the hold and a need's own boot haven't shown
 
-    def _time_unseen_services(self, waiting: Iterable[Member]) -> None:
-        """Boot these copies again together with such needs, and count what follows the needs' boots as resuming."""
-        untimed = {member: needs for member in waiting if (needs := self._untimed_needs(member))}
-        booting = dict.fromkeys(chain(untimed, *untimed.values()))
-        self._take(member.by_itself(member.boot_aside()) for member in booting)
-        for member, needs in untimed.items():
+    def _boot_before_needs(self, waiting: Iterable[Member]) -> None:
+        """Boot these copies again, and then such needs, so that they meet the needs' services one by one.
+
+        What follows a need's boot counts as resuming. A copy that doesn't come back has given up.
+        """
+        unshown = {member: needs for member in waiting if (needs := self._needs_with_unshown_ports(member))}
+        pauses = dict.fromkeys(unshown, 0.0)
+        for member, needs in unshown.items():
+            began, ended = member.first_boot
+            for need in needs:
+                pauses[need] = max(pauses.get(need, 0.0), min((ended - began) / SECOND, member.hold))
+        self._take(member.by_itself(member.boot_aside(pause)) for member, pause in pauses.items())
+        for member, needs in unshown.items():
             story = self._story(member)
+            if not member.back_again_at:
+                story.restarted_at = self._clock.now().mono
+                continue
             for need in needs:
                 assert member.watch is not None
                 assert need.watch is not None
                 later = member.watch.at - need.watch.at  # that includes the hold, so it is only a bound
-                if member.back_again_at and need.back_again_at:
+                if need.back_again_at:
                     later = member.back_again_at - need.back_again_at
                 story.resumes = max(story.resumes, later / SECOND + story.pause)
 
-    def _untimed_needs(self, member: Member) -> list[Member]:
-        """Return its needs of which we see only TCP ports, if it has asked them for another port."""
-        asked_ports = member.heard().asked_ports
+    def _needs_with_unshown_ports(self, member: Member) -> list[Member]:
+        """Return the needs that it has asked for a port which we never withheld, or which their boot hasn't timed."""
+        story = self._story(member)
+        self._asked(member)
         needs = []
-        for address, sid in self._story(member).peers.items():
+        for address, sid in story.peers.items():
             need = self._members[sid]
             services = need.watch.services if need.is_there and need.watch else None
-            if services is None or need.lacks_a_service or need.copy.offer.is_from_inside:
+            if services is None or need.lacks_a_service:
                 continue
-            timed = {("tcp", port) for port in services.ports}
-            timed.update(("udp", port) for port in _BY_BOTH_PROTOCOLS.intersection(services.ports))
-            if not timed.issuperset(asked_ports.get(address, ())):
+            shown = set(story.withheld_ports[address])
+            if not need.copy.offer.is_from_inside:
+                timed = {("tcp", port) for port in services.ports}
+                timed.update(("udp", port) for port in _BY_BOTH_PROTOCOLS.intersection(services.ports))
+                shown &= timed
+            if not shown.issuperset(story.ports.get(address, ())):
                 needs.append(need)
         return needs
 
@@ -290,6 +307,7 @@ class Needs:
             story.earlier_pause = max(story.pause_before[address] for address in wishes)
             story.retried.clear()
         story.peers |= wishes
+        story.withheld_ports |= {address: story.ports.get(address, ()) for address in wishes}
         story.retried.update(address for address in wishes if story.requests[address].tries > 1)
         story.earlier_tries = story.tries
         story.connected_at = self._clock.now().mono
@@ -442,7 +460,9 @@ class Needs:
     def _asked(self, member: Member) -> Mapping[str, Request]:
         """Return what the copy has asked of each address, and keep that in its story."""
         story = self._story(member)
-        story.requests = member.heard().asked if member.copy.has_neighbour else {}
+        heard = member.heard() if member.copy.has_neighbour else Heard()
+        story.requests = heard.asked
+        story.ports = heard.asked_ports
         story.asked_since = dict.fromkeys(story.requests, self._clock.now().mono) | story.asked_since
         story.pause_before = dict.fromkeys(story.requests, story.pause) | story.pause_before
         return story.requests

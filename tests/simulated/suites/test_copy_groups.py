@@ -1,10 +1,13 @@
 """The copies of one node's guests boot together, and show whom they need."""
 
+from functools import partial
+
 import pytest
 
 from pytest_pveha.base.clock import SECOND
 from pytest_pveha.judge.recovery import recoveries_of
 from pytest_pveha.judge.stored_verdict import Verdict
+from pytest_pveha.sim.world.guest_needs import GuestNeeds
 from tests.support import whole_run
 
 pytestmark = pytest.mark.usefixtures("file_in_process")
@@ -211,7 +214,36 @@ def test_a_copy_shows_how_it_waits_for_its_name_servers_also_if_it_then_needs_a_
     assert (0 < waiting["resumes"] < 20, "gives_up" in waiting) == (True, False), waiting
     assert (giving_up["gives_up"], "resumes" in giving_up) == (True, False)
     assert {"gives_up", "resumes"}.isdisjoint(by_address)
-    assert [boots(outcome)[sid]["shared"]["high"] < 30 for sid in ("vm:102", "vm:103", "vm:104")] == [True] * 3
+    assert [group["load"]["own"] < 30 for group in (waiting, giving_up, by_address)] == [True] * 3
+
+
+@pytest.mark.slow
+def test_a_guest_that_waits_for_names_and_then_gives_up_on_a_later_port_of_the_same_guest_is_found(monkeypatch):
+    tries_once = GuestNeeds._try
+
+    def wait_for_names(needs, asking, starts, service):
+        if needs._finds_names(asking, service):
+            tries_once(needs, asking, starts, service)
+        else:
+            needs._later(service.retry, asking, starts, partial(needs._try, asking, starts, service))
+
+    monkeypatch.setattr(GuestNeeds, "_try", wait_for_names)
+    binds = {"port": 443, "name_servers": ["vm:103"], "needs": "vm:103"}
+    outcome = restored(
+        guest("vm:101") | {"services": [binds | {"gives_up": True}]},
+        guest("vm:102") | {"services": [binds]},
+        guest("vm:103") | {"services": [{"port": 53}, {"port": 389, "late": 30}]},
+    )
+    once, again = (groups(outcome)[sid] for sid in ("vm:101", "vm:102"))
+    assert (once["gives_up"], "gives_up" in again, again["resumes"] < 20) == (True, False, True), outcome.output
+
+
+@pytest.mark.slow
+def test_the_whole_boot_of_a_waiting_vm_without_an_agent_is_slowed_by_its_group():
+    slow = {"boot_seconds": 100}
+    guests = guest("vm:101", needs="vm:103", agent=False, **slow), guest("vm:102", **slow), guest("vm:103", "pve2")
+    outcome = restored(*guests, rto="10 min", within="10 min", boots_slow_down=1.0)
+    assert 185 < boots(outcome)["vm:101"]["high"] < 230, outcome.output
 
 
 @pytest.mark.slow
