@@ -183,7 +183,7 @@ class BootWatch:
             newer=sorted(last.newer),
             unseen=sorted([*last.unseen, *left_out, *programs_among(self._offer.not_enabled)]),
             not_enabled=sorted(last.not_enabled(self._offer).difference(failed)),
-            started_anyway=sorted(by_hand & last.present) if self._copy else (),
+            started_anyway=sorted((by_hand & last.present) - last.with_policy) if self._copy else (),
             not_awaited=sorted(last.not_awaited),
         )
         if self.lacks_floating_address:

@@ -46,6 +46,8 @@ class Comparison:
     """The guest's further units, which a later reading may take for services that a boot must bring back."""
     never_started: set[str] = field(default_factory=set)
     """Those of them that a copy has neither enabled nor started, such as a Windows service of the type Manual."""
+    with_policy: set[str] = field(default_factory=set)
+    """The containers that have a restart policy. Those of a copy's original may have lost it since the backup."""
 
     @property
     def back(self) -> set[int | str]:
@@ -113,6 +115,7 @@ class Comparison:
             (self.optional if has_all else self.unseen).add("all its containers")
 
     def add_containers(self, offer: Offer, containers: Mapping[str, Unit], *, of_copy: bool) -> None:
+        self.with_policy.update(name for name, container in containers.items() if container.is_enabled)
         for name in offer.named_containers:
             if name in containers:
                 (self.running if containers[name].state is State.RUNNING else self.stopped).add(name)

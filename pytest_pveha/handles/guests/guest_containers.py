@@ -77,7 +77,10 @@ def container_states(
         for container in _inspected(inside, deadline, client):
             name = _full_name(client, container.name)
             state = State.RUNNING if container.status == _RUNNING else State.CHANGING
-            states[name] = Unit(name, state, process=container.started_at, restarts=container.restarts)
+            has_policy = container.policy in _LASTING_POLICIES
+            states[name] = Unit(
+                name, state, is_enabled=has_policy, process=container.started_at, restarts=container.restarts
+            )
     return states
 
 

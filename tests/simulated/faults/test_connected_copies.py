@@ -177,6 +177,15 @@ def test_only_a_copy_shows_whether_a_boot_starts_what_seems_started_by_hand(serv
     assert (list(services.not_enabled), list(services.started_anyway)) == expected
 
 
+def test_a_restart_policy_that_only_the_backup_has_excuses_nothing():
+    home = Home(sid="ct:101", agent=True, services=[{"port": 0, "held_by": "docker", "starts": "by hand"}])
+    copy = home.restore()
+    restored = home.world.guests[9000]
+    restored.spec = replace(restored.spec, services=tuple(replace(one, starts="yes") for one in restored.spec.services))
+    _, services, _ = boot_of(home, copy, patience=100)
+    assert ("Docker container worker" in services.running, list(services.started_anyway)) == (True, [])
+
+
 def test_a_container_without_its_lxc_lines_times_nothing_and_may_end_without_failing():
     home = Home(sid="ct:101", agent=True, settings={"lxc.init.cwd": "/srv/app"})
     copy = replace(home.restore(), since=0)
