@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from pytest_pveha.base.errors import SiteBusy
+from pytest_pveha.base.errors import SiteBusy, SiteError
 from pytest_pveha.cli.output import complain, prose, reading, say
 lazy from pytest_pveha.acceptance.after_a_job import take_mark_of_job
 lazy from pytest_pveha.acceptance.folder import PAGE, write_record
@@ -31,9 +31,9 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         help="combine a cluster's runs into one record to sign",
         description="Verifies the cluster's sealed runs, and combines the newest result of each test into one sealed "
         "record: a PDF with one page to sign, a page and JSON. Says what a complete acceptance still needs, and prints "
-        "the commands that add it. Asks the readiness checks, and reads versions, settings and real outages; page one "
-        "says if it couldn't. Exit code 0: accepted and complete; 1: rejected; "
-        "6: the record is incomplete, or a run is under way; 7: a test left the cluster changed.",
+        "the commands that add it. Asks the readiness checks, and reads versions, settings and real outages. "
+        "Exit code 0: accepted and complete; 1: rejected; 6: the record is incomplete, a run is under way, "
+        "or the cluster can't be read; 7: a test left the cluster changed.",
     )
     parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the cluster's inventory")
     parser.add_argument("--reports", metavar="DIR", type=Path, default=Path("reports"), help="where run folders are")
@@ -72,6 +72,8 @@ def run(options: argparse.Namespace, *, brief: bool = False) -> int:
         raise SiteBusy(f"no record was written, because {busy}. Try again when it has ended") from None
     if site_now.is_live:
         search_journals(options.reports, inventory, options.signing_key)
+    elif not options.no_connect:
+        raise SiteError(f"no record was written. {site_now.unchecked[0]} With --no-connect, it rests on the runs alone")
     written = write_record(
         options.reports,
         inventory,

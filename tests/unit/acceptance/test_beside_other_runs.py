@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.acceptance.source_runs import gap_of_killed, read_run
-from pytest_pveha.base.errors import SiteBusy
+from pytest_pveha.base.errors import SiteBusy, SiteError, TokenRefused
 from pytest_pveha.handles.cluster.cluster_lease import LeaseHolder
 from pytest_pveha.logbook.evidence.manifest import write_manifest
 from pytest_pveha.logbook.lease import Lease
@@ -30,6 +30,17 @@ def test_no_record_is_written_during_a_run(lab: Lab, monkeypatch: pytest.MonkeyP
         pveha("acceptance", lab.path, "--reports", lab.reports)
     assert not (lab.reports / "lab" / "acceptance").exists()
     assert not read_present_site.look(lab.inventory()).is_live
+
+
+def test_no_record_is_written_if_the_cluster_cant_be_read(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*arguments: Any, **options: Any) -> None:
+        raise TokenRefused("the token has expired")
+
+    lab.run()
+    monkeypatch.setattr(read_present_site, "visited", refuse)
+    with pytest.raises(SiteError, match=r"no record was written.*the token has expired"):
+        pveha("acceptance", lab.path, "--reports", lab.reports)
+    assert not (lab.reports / "lab" / "acceptance").exists()
 
 
 def test_only_a_living_run_of_another_process_holds_the_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
