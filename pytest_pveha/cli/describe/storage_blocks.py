@@ -129,12 +129,12 @@ def _need_own_storages(source: Source, onto: Defined) -> bool:
 
 
 def _max_age(source: Source, draft: Draft) -> None:
-    """Allow backups the age that the jobs of the HA guests need."""
+    """Allow backups the age that the job of the HA guests needs. If their jobs differ, each guest's own counts."""
     with draft.reading("backup", "max_age"):
         guests = [source.guests[sid] for sid in source.tested()]
-        ages = allowed_ages(source.cluster, guests, source.deadline)
-        if ages:
-            hours = math.ceil(max(ages.values()) / 3600)
+        ages = set(allowed_ages(source.cluster, guests, source.deadline).values())
+        if len(ages) == 1:
+            hours = math.ceil(ages.pop() / 3600)
             draft.put("backup", "max_age", value=f"{hours} h", guess="the longest pause of a backup job, and a day")
 
 

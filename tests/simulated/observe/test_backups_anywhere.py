@@ -188,6 +188,18 @@ def test_init_takes_the_allowed_age_from_the_job(
     assert (draft.get("backup", "max_age"), draft.unread) == (max_age, {})
 
 
+def test_init_gives_no_guest_the_age_of_anothers_rarer_job(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = with_job(monkeypatch, schedule="monthly")
+    world.backup_jobs["nightly"] = next(iter(world.backup_jobs.values()))
+    monthly = api_backups.job
+    nightly = {"schedule": "21:00", "exclude": "103"}
+    monkeypatch.setattr(api_backups, "job", lambda call, id: monthly(call, id) | (nightly if id == "nightly" else {}))
+    draft = Draft()
+    clock = observer_of(world).site.clock
+    backup(Source(Access((), "", "", Path()), cast("Any", PlayedApi(world)), clock, nodes={}), draft)
+    assert (draft.get("backup", "storage"), draft.get("backup", "max_age")) == ("pbs1", None)
+
+
 @pytest.mark.parametrize(
     ("job", "warned"),
     [
