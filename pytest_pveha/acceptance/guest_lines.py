@@ -137,9 +137,19 @@ def _saw(guest: GuestRecovery | None) -> str:
     if guest.crash:
         return f"After a real crash, it was back within {length(guest.crash.seconds)}."
     time = length(come_back.boot_seconds(guest))
-    if guest.boot.by == Timed.RESTART:
+    is_restart = guest.boot.by == Timed.RESTART
+    if not _was_seen_inside(guest.boot):
+        ports = come_back.ports_of(guest.boot) or "its probes' ports"
+        if is_restart:
+            return f"After a restart, it responded on {ports} in {time}."
+        return f"Its restored backup responded on {ports} in {time}."
+    if is_restart:
         return f"After a restart, its services were back in {time}."
     return f"Its restored backup started its services in {time}."
+
+
+def _was_seen_inside(boot: Timed) -> bool:
+    return boot.services is not None and not (boot.services.from_network or boot.services.declared)
 
 
 def _rest(guests: Sequence[_Guest]) -> GuestLine:
@@ -147,7 +157,9 @@ def _rest(guests: Sequence[_Guest]) -> GuestLine:
     boots = [guest.forecast.boot for guest in guests if guest.forecast and guest.forecast.boot]
     restarts = sum(boot.by == Timed.RESTART for boot in boots)
     saw = "Each started its services, after a restart or from its restored backup."
-    if restarts == 0:
+    if not all(map(_was_seen_inside, boots)):
+        saw = "Each started its services or responded on its ports again."
+    elif restarts == 0:
         saw = "Each one's restored backup started its services."
     elif restarts == len(boots):
         saw = "Each started its services after a restart."

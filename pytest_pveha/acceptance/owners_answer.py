@@ -5,12 +5,14 @@ from dataclasses import replace
 from pytest_pveha.acceptance.attestation import criteria
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.what_counts import Evidence
-from pytest_pveha.logbook.kinds import Timed
+from pytest_pveha.judge.recovery import GuestRecovery
+from pytest_pveha.logbook.kinds import GuestOutlook, Timed
 from pytest_pveha.results.report.causes import GuestNames, names_on_cluster
 from pytest_pveha.results.report.owners_question import Answer, KnownSite, answer
 from pytest_pveha.results.report.verdict_values import read_test
 from pytest_pveha.results.report.without_ha_guests import HandOver
 from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.found_guests import WITHOUT_HA
 from pytest_pveha.terms.verdicts import Outcome
 
 
@@ -19,11 +21,7 @@ def owners_answer(status: Status) -> Answer | None:
     site = status.evidence
     if site.inventory.model.standby is not None or Outcome.of(status.verdict) is Outcome.DIRTY:
         return None
-    under_ha = {guest.id for guest in status.of(Kind.GUEST)}
-    # a forecast no longer holds if its guest has joined or left HA since
-    forecasts = [
-        known.forecast for sid, known in site.answers.items() if known.forecast.outlook.ha == (sid in under_ha)
-    ]
+    forecasts = present_forecasts(status)
     names = {**names_on_cluster(forecasts), **site.inventory.model.names}
     test_guests = set[str]().union(*(run.test_guests for run in site.runs))
     return answer(
@@ -39,6 +37,20 @@ def owners_answer(status: Status) -> Answer | None:
             rpos=site.rpos,
         )
     )
+
+
+def present_forecasts(status: Status) -> list[GuestRecovery]:
+    """Return the forecasts of the guests that haven't joined or left HA since, and of today's others without HA."""
+    site = status.evidence
+    under_ha = {guest.id for guest in status.of(Kind.GUEST)}
+    forecasts = {}
+    for sid, known in site.answers.items():
+        if known.forecast.outlook.ha == (sid in under_ha):
+            forecasts[sid] = known.forecast
+    for sid, guest in (site.inventory.found or {}).items():
+        if guest.state == WITHOUT_HA and sid not in under_ha:
+            forecasts.setdefault(sid, GuestRecovery(sid, GuestOutlook(name=guest.name)))
+    return list(forecasts.values())
 
 
 def signed_times(status: Status) -> dict[str, int]:

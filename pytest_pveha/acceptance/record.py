@@ -10,7 +10,7 @@ from pytest_pveha.acceptance.changes import differences
 from pytest_pveha.acceptance.concessions import lowered, relaxed
 from pytest_pveha.acceptance.fencing_and_runbook import questions
 from pytest_pveha.acceptance.model import Proof, Requirement, Status, worst_first
-from pytest_pveha.acceptance.owners_answer import owners_answer
+from pytest_pveha.acceptance.owners_answer import owners_answer, present_forecasts
 from pytest_pveha.acceptance.proving import cables
 from pytest_pveha.acceptance.scenario_rows import scenario_rows
 from pytest_pveha.acceptance.sealed_runs import Result, SourceRun
@@ -267,17 +267,15 @@ def _come_back(status: Status) -> stored_record.Forecasts | None:
     if run is None:
         return None
     unproven = {guest.id: guest for guest in status.of(Kind.GUEST) if guest.state is not State.PROVEN}
-    under_ha = {guest.id for guest in status.of(Kind.GUEST)}
     in_run = run.verdict.come_back.guests if run.verdict.come_back else ()
     latest = {row.guest: round(row.expected[-1]) for row in in_run if row.expected and row.terms}
     guests = []
-    for sid, answer in site.answers.items():
-        forecast = answer.forecast
-        if forecast.outlook.ha != (sid in under_ha):  # it has joined or left HA since that run
-            continue
+    for forecast in present_forecasts(status):
+        sid = forecast.sid
+        since = site.answers[sid].since if sid in site.answers else run
         if sid in unproven and forecast.outcome in (Outcome.ACCEPTED, Outcome.IN_PART):
             forecast = replace(forecast, stale=unproven[sid].why)
-        guests.append(stored_record.GuestRow(forecast, answer.since.id, latest.get(sid)))
+        guests.append(stored_record.GuestRow(forecast, since.id, latest.get(sid)))
     return stored_record.Forecasts(run.stored["come_back"]["failovers"], guests, **stamp(run))
 
 

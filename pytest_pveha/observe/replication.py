@@ -25,6 +25,9 @@ from pytest_pveha.terms.placement import seen_name
 _SCHEDULER = 60
 """Seconds between two rounds of pvescheduler (pve-manager, PVE/Service/pvescheduler.pm)."""
 
+OVERDUE = 30 * 60.0
+"""Seconds by which a job may miss its schedule if no age is promised. A node runs one job at a time."""
+
 _USUAL = 15 * 60 + _SCHEDULER
 """Seconds within which a job with Proxmox's default schedule, ``*/15``, begins."""
 

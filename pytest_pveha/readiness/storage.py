@@ -21,7 +21,7 @@ from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, Defined
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
 from pytest_pveha.observe.failover.obstacles import missing_disks, ties
 from pytest_pveha.observe.observer import Observer, with_manager
-from pytest_pveha.observe.replication import worst_lag
+from pytest_pveha.observe.replication import OVERDUE, worst_lag
 from pytest_pveha.observe.storages import PATIENT
 from pytest_pveha.readiness.check import NO_RIGHT, by_subject, check, needs_proxmox
 from pytest_pveha.readiness.possible_nodes import Places, allowed_nodes, wherever_allowed
@@ -40,9 +40,6 @@ KEEPS = HOLDS_GUESTS | {"backup"}
 RETRIED = 20 * 60.0
 """Seconds in which a replication job must succeed after a test. It is tried again 5, 10 and 15 minutes after its first
 three failures, but not while its target is away (pve-guest-common 6.0, ReplicationState.pm, job_status)."""
-
-OVERDUE = 30 * 60.0
-"""Seconds by which a job may miss its schedule if no age is promised. A node runs one job at a time."""
 
 _FOR_TEST_GUESTS = "no production guest is under HA, so only test guests need replicas"
 

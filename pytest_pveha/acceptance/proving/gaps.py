@@ -268,6 +268,12 @@ NOT_ENABLED: Final = GapCode(
     "It comes up without {missing:listed}, because nobody has enabled that.",
     "{missing:autostart}, make sure that it runs, and back it up again.",
 )
+MAY_MISS_RPO: Final = GapCode(
+    "may-miss-rpo",
+    _UNPROVABLE,
+    "A failover may lose {seconds:length} of its data, and its RPO is {rpo:limit}.",
+    "Replicate it more often with `pvesr update JOB --schedule '*/MINUTES'`, or promise a longer `rpo` for its tier.",
+)
 LACKS_MEMORY: Final = GapCode("lacks-memory", _UNPROVABLE)
 CLUSTER_UNREADY: Final = GapCode("cluster-unready", _MISSING, "Its proof counts again once the cluster is ready.")
 

@@ -90,6 +90,7 @@ class Guest:
             or self._would_lose_a_service(answer.forecast)
             or self._start_was_never_seen(answer.forecast)
             or (gaps.ONLY_RESTARTED() if answer.forecast.may_need_neighbours else None)
+            or self._may_lose_too_much(answer.forecast)
         )
 
     # --- 1. HA would restart it, it has an RTO, and it wasn't late in a test
@@ -264,6 +265,12 @@ class Guest:
         """Return the gap of a guest whose hook script or devices may delay its start by any time."""
         is_timed_by_copy = forecast.boot is not None and forecast.boot.by != Timed.RESTART
         return gaps.START_UNSEEN() if is_timed_by_copy and forecast.outlook.start_unseen else None
+
+    def _may_lose_too_much(self, forecast: GuestRecovery) -> ProofGap | None:
+        """Return the gap of a guest whose replica may be older than its RPO, because it waits for its node's jobs."""
+        seconds = forecast.outlook.loses
+        rpo = self.site.rpos.get(self.sid)
+        return gaps.MAY_MISS_RPO(seconds=seconds, rpo=rpo) if seconds and rpo and seconds > rpo else None
 
     def awaits_its_node(self, testable_nodes: Collection[str]) -> bool:
         """Return whether its own move may show what no trial has, because another node has stood for its node."""

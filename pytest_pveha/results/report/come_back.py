@@ -321,8 +321,14 @@ def _offered(boot: Timed) -> str:
     if not ports:
         return f"Its services ran after {length(boot.high)}."
     if services.from_network or services.declared:
-        return f"It responds on {listed([str(port) for port in ports], _MOST_PORTS)} after {length(boot.high)}."
+        return f"It responds on {ports_of(boot)} after {length(boot.high)}."
     return f"{words.capital(named_ports(ports, _MOST_PORTS))} accepted after {length(boot.high)}."
+
+
+def ports_of(boot: Timed) -> str:
+    """Return the ports on which the guest has responded, such as "22 and 443"; empty if we know none."""
+    ports = sorted(set(boot.services.ports).difference(boot.services.held)) if boot.services else []
+    return listed([str(port) for port in ports], _MOST_PORTS) if ports else ""
 
 
 def _unseen(services: Services) -> Iterator[str]:

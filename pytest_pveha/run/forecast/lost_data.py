@@ -2,8 +2,9 @@
 
 import math
 
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.handles.guests.guest_devices import Drive
-from pytest_pveha.observe.replication import worst_lag
+from pytest_pveha.observe.replication import OVERDUE, worst_lag
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 
 
@@ -34,8 +35,8 @@ def _is_replicated(state: ClusterState, disk: Drive) -> bool:
 def _oldest_replica(state: ClusterState, sid: str, home: str) -> float | None:
     """Return the age of a replica just before the next run ends, on any node on which HA may start the guest.
 
-    A node runs one job at a time, so that run may first wait for all its other jobs. A job that fails, or that has
-    never succeeded, keeps to no schedule.
+    A node runs one job at a time, so that run may first wait for all its other jobs. A job that fails, has never
+    succeeded or is long overdue keeps to no schedule.
     """
     allowed = state.ha.candidates.get(sid, state.site.nodes.names)
     jobs = [job for job in state.replicas(sid, home) or () if job.target in allowed]
@@ -48,4 +49,6 @@ def _oldest_replica(state: ClusterState, sid: str, home: str) -> float | None:
     for guest in state.guests:
         if state.guests[guest].node == home:
             all_runs += sum(job.duration for job in state.replicas(guest, home) or ())
-    return float(math.ceil(lag.interval + all_runs))
+    oldest = math.ceil(lag.interval + all_runs)
+    now = state.site.clock.now().utc / SECOND
+    return None if any(now - job.last_sync > oldest + OVERDUE for job in jobs) else float(oldest)

@@ -1,5 +1,7 @@
 """The outlook has a bound for each guest's lost data, or none at all."""
 
+from dataclasses import replace
+
 import pytest
 
 from pytest_pveha.logbook.kinds import RecoveryTimes
@@ -9,7 +11,7 @@ from tests.support.site_kit import site
 
 
 def test_a_replica_lacks_an_interval_and_the_jobs_of_its_node(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Shared storage loses nothing, unless the cache ignores flushes."""
+    """Shared storage loses nothing, unless the cache ignores flushes. A stalled job has no bound."""
     replicated = {"vm:101": 15, "vm:102": 5}
     guests = [{"id": sid, "node": "pve1", "storage": "tank"} for sid in replicated]
     unsafe = {"scsi1": "shared:104/vm-104-disk-1.raw,cache=unsafe,size=1G"}
@@ -23,6 +25,13 @@ def test_a_replica_lacks_an_interval_and_the_jobs_of_its_node(monkeypatch: pytes
     }
     with site(monkeypatch, {"guests": [{"id": "vm:103", "tier": "gold"}]}, guests=guests, **played) as observer:
         found = outlook(ClusterState(observer.site), {}, {}, RecoveryTimes()).guests
+        replicas = ClusterState.replicas
+
+        def stalled(state, sid, home):
+            return [replace(job, last_sync=job.last_sync - 7200) for job in replicas(state, sid, home) or ()]
+
+        monkeypatch.setattr(ClusterState, "replicas", stalled)
+        assert outlook(ClusterState(observer.site), {}, {}, RecoveryTimes()).guests["vm:101"].loses is None
     assert {sid: guest.loses for sid, guest in found.items()} == {
         "vm:101": 908,
         "vm:102": 308,

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.acceptance.guest_lines import guest_lines
 from pytest_pveha.acceptance.proving import gaps
 from pytest_pveha.acceptance.proving_runs import AdvisedRequirement, ProvingRun
 from pytest_pveha.acceptance.repairs import repairs
@@ -16,6 +17,7 @@ from pytest_pveha.logbook.kinds import GroupBoot, GuestOutlook, RecoveryTimes, S
 from pytest_pveha.results.history.present_site import HaGuest
 from pytest_pveha.results.report import come_back
 from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.found_guests import UNDER_HA, WITHOUT_HA, FoundGuest
 from tests.unit.acceptance.conftest import NODES, NOW, POWER, Lab, restore_test
 from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, UNTIMED, answers, restored, spared, turns
 from tests.unit.judge.test_guest_dependencies import FAILOVERS, NAS, copy, lacking, merged, restart
@@ -93,6 +95,32 @@ def test_a_guest_is_proven_without_one_outside_ha_that_it_only_asks_for(lab: Lab
     copied(copy(also_asked=[OTHER]))
     (row,) = (row for row in come_back.rows(lab.combined().forecasts, [], {}) if row.guest == WEB)
     assert (web(lab).state, OTHER in row.seen) == (State.PROVEN, True)
+
+
+def test_page_one_claims_only_the_ports_of_a_guest_that_we_saw_from_outside(lab: Lab, copied: Copied) -> None:
+    copied(replace(copy(), services=Services([22, 443], compared=True, from_network=True)))
+    seen = {line.name: line.saw for line in guest_lines(lab.combined(), {})}
+    assert ("responded on 22 and 443" in seen["web"], "services" in seen["web"]) == (True, False)
+    assert "services" in seen["db"]
+
+
+def test_page_one_names_a_guest_without_ha_that_is_newer_than_the_last_run(lab: Lab, copied: Copied) -> None:
+    copied(copy())
+    lab.blocks["find_guests"] = {"tier": "gold"}
+    found = {DB: FoundGuest(UNDER_HA, "db"), WEB: FoundGuest(UNDER_HA, "web"), OTHER: FoundGuest(WITHOUT_HA, "dc2")}
+    record = lab.combined(found=found)
+    assert record.answer.lead.startswith("If a node fails, your 2 HA guests are back")
+    assert ("dc2" in record.answer.limits, guest_lines(record, {})[-1].name) == (True, "1 guest without HA")
+
+
+@pytest.mark.parametrize(("loses", "state"), [(600, State.PROVEN), (660, State.UNPROVABLE)])
+def test_a_guest_whose_replica_may_be_older_than_its_rpo_is_unproven(
+    lab: Lab, copied: Copied, loses: int, state: State
+) -> None:
+    lab.blocks["objectives"]["tiers"]["gold"]["rpo"] = "10 min"
+    copied(copy())
+    guest = web(lab, guests=today(loses=loses))
+    assert (guest.state, guest.has_gap(gaps.MAY_MISS_RPO)) == (state, state is not State.PROVEN)
 
 
 def test_the_remedy_and_the_next_run_are_for_the_guest_that_takes_so_long(lab: Lab, copied: Copied) -> None:
