@@ -40,7 +40,7 @@ def owners_answer(status: Status) -> Answer | None:
 
 
 def present_forecasts(status: Status) -> list[GuestRecovery]:
-    """Return the forecasts of the guests that haven't joined or left HA since, and of today's others without HA."""
+    """Return the forecasts that still hold, and one for each further guest that runs without HA today."""
     site = status.evidence
     under_ha = {guest.id for guest in status.of(Kind.GUEST)}
     forecasts = {}

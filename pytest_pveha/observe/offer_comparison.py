@@ -47,7 +47,7 @@ class Comparison:
     never_started: set[str] = field(default_factory=set)
     """Those of them that a copy has neither enabled nor started, such as a Windows service of the type Manual."""
     with_policy: set[str] = field(default_factory=set)
-    """The containers that have a restart policy. Those of a copy's original may have lost it since the backup."""
+    """The containers with a restart policy. A copy has the backup's policies, which may be out of date."""
 
     @property
     def back(self) -> set[int | str]:

@@ -73,7 +73,8 @@ def run(options: argparse.Namespace, *, brief: bool = False) -> int:
     if site_now.is_live:
         search_journals(options.reports, inventory, options.signing_key)
     elif not options.no_connect:
-        raise SiteError(f"no record was written. {site_now.unchecked[0]} With --no-connect, it rests on the runs alone")
+        next_step = f"Run `pveha check {options.inventory}`, or add --no-connect for a record from the runs alone"
+        raise SiteError(f"no record was written. {site_now.unchecked[0]} {next_step}")
     written = write_record(
         options.reports,
         inventory,

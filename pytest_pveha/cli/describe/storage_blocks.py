@@ -129,7 +129,7 @@ def _need_own_storages(source: Source, onto: Defined) -> bool:
 
 
 def _max_age(source: Source, draft: Draft) -> None:
-    """Allow backups the age that the job of the HA guests needs. If their jobs differ, each guest's own counts."""
+    """Write ``max_age`` if the backup jobs allow all HA guests the same age. Otherwise each job sets its own."""
     with draft.reading("backup", "max_age"):
         guests = [source.guests[sid] for sid in source.tested()]
         ages = set(allowed_ages(source.cluster, guests, source.deadline).values())

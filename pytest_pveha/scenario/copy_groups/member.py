@@ -59,8 +59,8 @@ class _Start:
     def slower_than(self, other: _Start, other_ended: int, alone_since: int) -> int:
         """Return how much longer this start's boot would have taken than the other one, which has ended.
 
-        Unless both have shown the end of their system's boot, all of it counts as slowed like its first response. Other
-        boots delay it only until ``alone_since``.
+        Without systemd, we only see how much later the first response came. We then slow the whole boot by that
+        factor, but only while other copies were booting (until ``alone_since``).
         """
         first_response = other.responded - other.began
         delays = [0, (self.responded - self.began) - first_response]

@@ -59,7 +59,7 @@ class _Story:
     ports: Mapping[str, Collection[tuple[str, int]]] = field(default_factory=dict)
     """The protocols and ports of those requests."""
     withheld_ports: dict[str, Collection[tuple[str, int]]] = field(default_factory=dict)
-    """For each peer's address, the ports for which it had asked before it got that."""
+    """Peer's address → the ports that the copy tried before we connected them."""
     asked_since: dict[str, int] = field(default_factory=dict)
     """When we first saw it ask for each address."""
     pause_before: dict[str, float] = field(default_factory=dict)
@@ -250,7 +250,7 @@ class Needs:
                 story.resumes = max(story.resumes, later / SECOND + story.pause)
 
     def _needs_with_unshown_ports(self, member: Member) -> list[Member]:
-        """Return the needs that it has asked for a port which we never withheld, or which their boot hasn't timed."""
+        """Return the needed copies on which this one uses a port that we haven't withheld, or haven't timed."""
         story = self._story(member)
         self._asked(member)
         needs = []

@@ -273,7 +273,7 @@ def test_a_boot_allows_for_the_guests_that_share_its_node_today(
 
 @pytest.mark.parametrize(("after_failover", "latest"), [(False, 205 + 90 + 60), (True, 205 + 90)])
 def test_a_restart_allows_for_its_neighbours_if_its_copy_has_timed_nothing(after_failover: bool, latest: int) -> None:
-    """The copy was on another storage, or lacked a NAS. So its quick boot in the group says nothing."""
+    """A copy on another storage, or without its NAS, may boot much faster than the guest."""
     boot = replace(restart(90), after_failover=after_failover, group=GroupBoot(2, load=BootLoad(20, 20)))
     neighbour = guest(DB, copy(load=BootLoad(60)), home="pve1", starts_together=2)
     assert shop(guest(SHOP, boot, home="pve1", starts_together=2), neighbour).latest == latest
