@@ -139,6 +139,8 @@ class SimulatedGuest(Block):
     """Its services besides those of its system."""
     also_asks: tuple[Machine, ...] = ()
     """Guests, or IP addresses outside the cluster, that it asks for without needing them."""
+    dhcp_server: Machine | None = None
+    """The guest or IP address that its lease names. Its network doesn't wait for that."""
     first_dynamic_port: Annotated[int, Field(ge=1024, le=60999)] | None = None
     """From here on its system hands out ports. Default: 32768, and 49152 on Windows."""
     firewall: bool = False
@@ -599,6 +601,7 @@ def _guest_behaviour(play: SimulatedGuest) -> dict[str, Any]:
         "programs": play.programs,
         "services": [service.model_dump(exclude_none=True) for service in play.services],
         "also_asks": list(play.also_asks),
+        "dhcp_server": play.dhcp_server or "",
         "first_dynamic_port": play.first_dynamic_port or 0,
         "firewall": play.firewall,
         "freeze_seconds": play.freeze_seconds,

@@ -3,7 +3,7 @@
 Method: contributing/judging.md.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from math import inf
@@ -262,6 +262,11 @@ class GuestRecovery:
         return [sid for sid, other in self.needed.items() if not are_kept_apart(self.outlook, sid, other.outlook)]
 
     @property
+    def leased_by(self) -> Sequence[str]:
+        """The guests that give it its address by DHCP. Nobody has seen how it does without them."""
+        return self.boot.group.leased_by if self.boot and self.boot.group else ()
+
+    @property
     def may_give_up(self) -> bool:
         return self.needs.gives_up and bool(self.not_kept_apart)
 
@@ -329,7 +334,7 @@ class GuestRecovery:
             return InTime.MAYBE
         if boot is None or not boot.can_prove or self.lacked or self.may_need_neighbours:
             return InTime.UNKNOWN
-        if not self.failovers or self.doubt:
+        if not self.failovers or self.doubt or self.leased_by:
             return InTime.UNKNOWN
         if self.latest > rto or self.needs.absent_guests or self.may_give_up or self.may_wait_longer:
             return InTime.UNKNOWN

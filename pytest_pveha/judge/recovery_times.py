@@ -181,7 +181,8 @@ def _ends_of_copies(facts: RunFacts) -> dict[str, BootLine]:
 def _weight(line: BootLine) -> tuple[bool, ...]:
     group = line.group or GroupBoot()
     lacks_a_service = bool(line.services and line.services.missing)
-    return lacks_a_service, bool(group.unmet), group.gives_up, bool(group.needs), _was_compared(line)
+    may_give_up = group.gives_up or bool(group.leased_by)
+    return lacks_a_service, bool(group.unmet), may_give_up, bool(group.needs), _was_compared(line)
 
 
 def _lost_by_restarts(facts: RunFacts) -> dict[str, Services]:

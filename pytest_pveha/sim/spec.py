@@ -202,6 +202,8 @@ class GuestSpec:
     services: tuple[GuestServiceSpec, ...] = field(default=(), kw_only=True)
     also_asks: tuple[str, ...] = field(default=(), kw_only=True)
     """The guests and outside addresses that it asks for without needing them."""
+    dhcp_server: str = field(default="", kw_only=True)
+    """The guest or outside address that its lease names; empty if its address is static."""
     first_dynamic_port: int = field(default=0, kw_only=True)
     """From here on its system hands out ports; 0 for the system's default."""
     firewall: bool = field(default=False, kw_only=True)

@@ -356,6 +356,12 @@ GIVES_UP: Final = GapCode(
     "It gives up if it starts before {needs:listed}, and HA may start them at once.",
     "Make its service retry, and back it up again.",
 )
+LEASED_BY_GUEST: Final = GapCode(
+    "leased-by-guest",
+    _UNPROVABLE,
+    "It gets its address by DHCP from {needs:listed}, which may fail together with it.",
+    "Give it a static address, and back it up again.",
+)
 MAY_GIVE_UP: Final = GapCode(
     "may-give-up",
     _UNPROVABLE,

@@ -27,6 +27,7 @@ SEEN_IN_A_COPY: Final = (
     gaps.NEED_DID_NOT_JOIN,
     gaps.NEEDS_MACHINE,
     gaps.GIVES_UP,
+    gaps.LEASED_BY_GUEST,
     gaps.MAY_WAIT_LONGER,
 )
 """The gaps that a copy of a newer backup may close."""
@@ -118,6 +119,8 @@ def crowded(site: Evidence, guest: GuestRecovery, rto: float) -> ProofGap:
 
 def starts_too_early(site: Evidence, guest: GuestRecovery) -> ProofGap | None:
     """Return why the guest may not outlast the wait for the guests that it needs."""
+    if guest.leased_by:
+        return gaps.LEASED_BY_GUEST(needs=list(guest.leased_by))
     others = guest.not_kept_apart
     if guest.may_give_up:
         gap = gaps.GIVES_UP(needs=others)

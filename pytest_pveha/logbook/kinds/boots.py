@@ -124,6 +124,8 @@ class GroupBoot(Shape):
     """The most seconds from the moment that its ``needs`` are back until its own services are, or ask for ``unmet``."""
     also_asked: Omitted[Sequence[str]] = ()
     """The guests that it asked for in vain, although it lacked no service that we know of."""
+    leased_by: Omitted[Sequence[str]] = ()
+    """The guests from which its original gets its address by DHCP. The copy got one from us at once."""
     load: Omitted[BootLoad | None] = None
     """That of its first boot; None if the run booted its copies one at a time."""
     had_less_memory: Omitted[bool] = False

@@ -233,6 +233,8 @@ def _why_unknown(guest: GuestRecovery) -> str:
         return "We saw it boot only while the other guests of its node ran, and it may need one."
     if absent := guest.needs.absent_guests:
         return f"It needs {listed(absent)}, whose return isn't proven."
+    if guest.leased_by:
+        return f"It gets its address by DHCP from {listed(guest.leased_by)}, which may fail together with it."
     if guest.may_give_up:
         return f"No HA rule keeps it apart from {listed(guest.not_kept_apart)}."
     if guest.may_wait_longer:
@@ -267,7 +269,7 @@ def _with_others(guest: GuestRecovery) -> Iterator[str]:
         yield f"It needs {listed(needs.guests)}. Its time holds only while HA's rules keep them apart."
     elif needs.guests:
         yield f"It needs {listed(needs.guests)}, and may give up if it starts first."
-    elif boot.group and boot.lacked_alone is not None and not (boot.lacked_alone or boot.group.unmet or needs.asked):
+    elif _needs_nothing(boot):
         yield "It needs no other machine."
     if awaited := [sid for sid in needs.asked if sid in guest.awaited]:
         yield f"It asks for {listed(awaited)}, so it counts as back no sooner."
@@ -277,6 +279,13 @@ def _with_others(guest: GuestRecovery) -> Iterator[str]:
         yield "Its time holds only if it needs no other guest, as the inventory says."
     if outside := guest.outlook.outside_needs:
         yield f"Its time holds only while it can reach {listed(outside)}, as the inventory says."
+
+
+def _needs_nothing(boot: Timed) -> bool:
+    group = boot.group
+    if group is None or boot.lacked_alone is None:
+        return False
+    return not (boot.lacked_alone or group.unmet or group.also_asked or group.leased_by)
 
 
 def _shown(guest: GuestRecovery) -> Iterator[str]:

@@ -292,7 +292,7 @@ class _Group:
         if others_booted or member.lacks_a_service:
             member.require_room()
         group = self._needs.result(member, len(self._boot_ends))
-        group = replace(group, load=self._loads.get(member.sid))
+        group = replace(group, leased_by=self._needs.leased_by(member), load=self._loads.get(member.sid))
         member.finish(group, alone_since=max(others_booted, default=0))
         yield from ()
 

@@ -22,6 +22,7 @@ from pytest_pveha.logbook.kinds import GroupBoot
 from pytest_pveha.observe.concurrent_waits import Steps, side_by_side
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.address_owners import AddressOwners
+from pytest_pveha.observe.site_facts.lease_servers import LeaseServers
 from pytest_pveha.scenario.copy_groups.holds import longest_wait
 from pytest_pveha.scenario.copy_groups.member import Member
 
@@ -82,6 +83,7 @@ class _Story:
     resumes: float = 0.0
     also_asked: Collection[str] = ()
     """The guests that it had asked for when it came up alone."""
+    has_lease: bool = False
 
     @property
     def tries(self) -> int:
@@ -118,6 +120,7 @@ class Needs:
         self._join = join
         self._stories: dict[str, _Story] = {}
         self._owners: AddressOwners | None = None
+        self._lease_servers = LeaseServers(observer)
         self._longest_waits: dict[tuple[str, frozenset[str]], float] = {}
 
     def may_be_helped(self, member: Member) -> bool:
@@ -196,6 +199,12 @@ class Needs:
             resumes=round(resumes, 1),
             also_asked=sorted(also_asked - needs - unmet),
         )
+
+    def leased_by(self, member: Member) -> list[str]:
+        """Return the guests that give the copy's original its address, if the copy has taken one from us."""
+        if not self._story(member).has_lease:
+            return []
+        return sorted({sid for address in self._lease_servers.of(member.sid) for sid in self._having(address, member)})
 
     def _how_it_came_back(self, member: Member) -> _Reaction:
         story = self._story(member)
@@ -463,6 +472,7 @@ class Needs:
         heard = member.heard() if member.copy.has_neighbour else Heard()
         story.requests = heard.asked
         story.ports = heard.asked_ports
+        story.has_lease = heard.has_lease
         story.asked_since = dict.fromkeys(story.requests, self._clock.now().mono) | story.asked_since
         story.pause_before = dict.fromkeys(story.requests, story.pause) | story.pause_before
         return story.requests

@@ -64,6 +64,14 @@ def run(world: Core, guest: Guest, words: Sequence[str]) -> tuple[int, str, str]
             return 0, guest_listings.mounts(world, guest), ""
         case ["/bin/sh", "-c", script, _, names] if "/etc/fstab" in script:
             return 0, guest_listings.named_at_boot(world, guest, names.splitlines()), ""
+        case ["/bin/sh", "-c", script] if "SERVER_ADDRESS" in script:
+            return (
+                0,
+                "".join(f"/run/systemd/netif/leases/2:SERVER_ADDRESS={one}\n" for one in _leased(world, guest)),
+                "",
+            )
+        case ["powershell", *_, script] if "DHCPServer" in script:
+            return 0, "".join(f"{server}\r\n" for server in _leased(world, guest)), ""
         case ["docker", "ps", *_]:
             return 0, "".join(f"{name}\n" for name in guest_services.containers(world, guest)), ""
         case ["docker", "container", "inspect", *_]:
@@ -78,6 +86,14 @@ def run(world: Core, guest: Guest, words: Sequence[str]) -> tuple[int, str, str]
             error = ask("application_error", "connection refused" if is_booting else "", guest)
             return (2, "", f"{error}\n") if error else (0, "", "")
     return 2, "", f"{words[0]}: these arguments are not simulated\n"
+
+
+def _leased(world: Core, guest: Guest) -> list[str]:
+    """Return the address of the guest's DHCP server, if it has one."""
+    server = guest.spec.dhcp_server
+    if server.startswith(("vm:", "ct:")):
+        return [world.network.guest_address(int(server[3:]))]
+    return [server] if server else []
 
 
 def _checksum(guest: Guest, path: str) -> str:

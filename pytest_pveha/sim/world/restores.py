@@ -287,6 +287,7 @@ class Restores:
             programs=system.programs,
             services=tuple(service for service in system.services if service.starts != "not in the backup"),
             also_asks=system.also_asks,
+            dhcp_server=system.dhcp_server,
             first_dynamic_port=system.first_dynamic_port,
             firewall=system.firewall,
             disk_bytes=snapshot.size,

@@ -500,3 +500,16 @@ def test_a_protected_guest_isnt_restored_for_a_copy_that_needs_it():
     guests = guest("vm:101", needs="vm:102"), guest("vm:102", "pve2")
     outcome = restored(*guests, faults=faults, never_touch=["vm:102"], words=words)
     assert (restores(outcome), groups(outcome)["vm:101"]["unmet"]) == (["vm:101"], ["vm:102"]), outcome.output
+
+
+@pytest.mark.slow
+def test_a_copy_that_takes_a_lease_names_the_guest_that_gives_its_original_one():
+    outcome = restored(
+        guest("vm:101", dhcp_server="vm:110"),
+        guest("vm:102", dhcp_server="vm:110", agent=False, services=[{"port": 443}]),
+        guest("ct:103", dhcp_server="192.0.2.1", vlan=20),
+        guest("ct:104"),
+        guest("vm:110", "pve2", ha=False, agent=False),
+    )
+    leased_by = {sid: group.get("leased_by") for sid, group in groups(outcome).items()}
+    assert leased_by == {"vm:101": ["vm:110"], "vm:102": ["vm:110"], "ct:103": None, "ct:104": None}

@@ -161,6 +161,12 @@ def test_a_longer_wait_of_its_need_today_moves_its_signed_time(lab: Lab, copied:
     assert [web(lab, guests=waiting(seconds)).state for seconds in (70, 92)] == [State.UNPROVABLE, State.MISSING]
 
 
+def test_a_guest_that_gets_its_address_from_another_guest_is_not_proven(lab: Lab, copied: Copied) -> None:
+    copied(copy(leased_by=[DB]))
+    assert web(lab).has_gap(gaps.LEASED_BY_GUEST)
+    assert "static address" in web(lab).remedy
+
+
 def test_a_guest_that_gives_up_is_proven_only_while_a_rule_keeps_it_apart(lab: Lab, copied: Copied) -> None:
     copied(copy(needs=[DB], gives_up=True))
     command = "`ha-manager rules add resource-affinity apart-102-101 --affinity negative --resources vm:102,vm:101`"
