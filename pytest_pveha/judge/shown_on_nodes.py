@@ -39,6 +39,7 @@ class ShownOnNodes:
         self._storages: dict[str, list[str]] = {}  # guest → the storages of its disks
         for sid, storage in outlook.disks:
             self._storages.setdefault(sid, []).append(storage)
+        self._guests = outlook.guests
         self._reached: set[tuple[str, str]] = set()
         """Guests, each with a node on which it responded over the network."""
         self._in_use: set[tuple[str, str]] = set()
@@ -85,7 +86,9 @@ class ShownOnNodes:
     def _network(self, sid: str, node: str) -> str:
         """A probe uses one network, and we can't tell which. So it says nothing about a guest that has several."""
         networks = {trial.subject for trial in self._trials if trial.what == "network" and sid in trial.guests}
-        return self._by_trials("network", sid, node, by_itself=(sid, node) in self._reached and len(networks) <= 1)
+        configured = [name for name in self._guests.get(sid, GuestOutlook()).networks if " with MTU " not in name]
+        has_only_one = max(len(networks), len(configured)) <= 1
+        return self._by_trials("network", sid, node, by_itself=(sid, node) in self._reached and has_only_one)
 
     def _storage(self, sid: str, node: str) -> str:
         needed = {(storage, node) for storage in self._storages.get(sid, ())}

@@ -161,6 +161,13 @@ def test_a_probe_stands_in_only_for_the_trial_of_an_only_network(untried: list[s
     assert ShownOnNodes(run, run.outlook, {}).of("vm:101", GUEST)["network"] == shown
 
 
+def test_a_probe_stands_in_for_none_of_two_networks_that_no_trial_names() -> None:
+    run = gather(chained(journal(RecoveryTimes(), uses=["vmbr0", "vmbr0 VLAN 20"])))
+    guests = {"vm:101": run.outlook.guests[DB]}
+    shown = ShownOnNodes(run, replace(run.outlook, guests=guests), {})
+    assert shown.of("vm:101", GUEST)["network"] == "unknown"
+
+
 def test_no_guest_is_green_after_a_failover_that_failed() -> None:
     assert outcome(changed(journal(booted(20, 25), *SHOWN), "audit", answer="no")) == ("rejected", "not shown", [])
 
