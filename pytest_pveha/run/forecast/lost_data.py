@@ -36,7 +36,7 @@ def _oldest_replica(state: ClusterState, sid: str, home: str) -> float | None:
     """Return the age of a replica just before the next run ends, on any node on which HA may start the guest.
 
     A node runs one job at a time, so that run may first wait for all its other jobs. A job that fails, has never
-    succeeded or is long overdue keeps to no schedule.
+    succeeded or is long overdue keeps to no schedule. A replica that is a little overdue counts with its age.
     """
     allowed = state.ha.candidates.get(sid, state.site.nodes.names)
     jobs = [job for job in state.replicas(sid, home) or () if job.target in allowed]
@@ -51,4 +51,5 @@ def _oldest_replica(state: ClusterState, sid: str, home: str) -> float | None:
             all_runs += sum(job.duration for job in state.replicas(guest, home) or ())
     oldest = math.ceil(lag.interval + all_runs)
     now = state.site.clock.now().utc / SECOND
-    return None if any(now - job.last_sync > oldest + OVERDUE for job in jobs) else float(oldest)
+    age = math.ceil(max(now - job.last_sync for job in jobs))
+    return None if age > oldest + OVERDUE else float(max(oldest, age))

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_pveha.base.clock import SECOND
 from pytest_pveha.logbook.kinds import RecoveryTimes
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.run.forecast.outlook import outlook
@@ -27,11 +28,16 @@ def test_a_replica_lacks_an_interval_and_the_jobs_of_its_node(monkeypatch: pytes
         found = outlook(ClusterState(observer.site), {}, {}, RecoveryTimes()).guests
         replicas = ClusterState.replicas
 
-        def stalled(state, sid, home):
-            return [replace(job, last_sync=job.last_sync - 7200) for job in replicas(state, sid, home) or ()]
+        def loss_with_replicas_of(age):
+            def aged(state, sid, home):
+                then = observer.site.clock.now().utc // SECOND - age
+                return [replace(job, last_sync=then) for job in replicas(state, sid, home) or ()]
 
-        monkeypatch.setattr(ClusterState, "replicas", stalled)
-        assert outlook(ClusterState(observer.site), {}, {}, RecoveryTimes()).guests["vm:101"].loses is None
+            monkeypatch.setattr(ClusterState, "replicas", aged)
+            return outlook(ClusterState(observer.site), {}, {}, RecoveryTimes()).guests["vm:101"].loses
+
+        assert loss_with_replicas_of(7200) is None
+        assert loss_with_replicas_of(1680) == pytest.approx(1680, abs=2)
     assert {sid: guest.loses for sid, guest in found.items()} == {
         "vm:101": 908,
         "vm:102": 308,
