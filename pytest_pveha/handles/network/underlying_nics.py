@@ -150,10 +150,9 @@ class RingWiring:
             return None
         return int(self._settings(bridge).get("vlan_default_pvid", 1))
 
-    def would_divert(self, bridge: str, vlan: int) -> bool:
-        """Return whether a guest with that tag would take the VLAN's frames away from the bridge's other guests."""
-        is_plain = self.kind(bridge) == "bridge" and not self._settings(bridge).get("vlan_filtering")
-        return is_plain and f"{bridge}v{vlan}" not in self.links
+    def is_plain(self, bridge: str) -> bool:
+        """Return whether it is a Linux bridge that isn't VLAN aware."""
+        return self.kind(bridge) == "bridge" and not self._settings(bridge).get("vlan_filtering")
 
     def cut_off_by(self, bridge: str, vlan: int) -> str:
         """Return the node's own interface whose frames a guest with that tag would take away; empty if there is none.
@@ -161,7 +160,7 @@ class RingWiring:
         Unless the bridge is VLAN aware, Proxmox VE puts that VLAN of its ports into a bridge such as ``vmbr0v20``
         (pve-common, Network.pm, activate_bridge_vlan).
         """
-        if self.kind(bridge) != "bridge" or self._settings(bridge).get("vlan_filtering"):
+        if not self.is_plain(bridge):
             return ""
         parents = (bridge, *self._below(bridge))
         for name, row in self.links.items():

@@ -96,8 +96,7 @@ def _without_trunks(survey: TrialSurvey, sid: str, bridge: str) -> Iterator[Tria
     Source: pve-common, Network.pm, tap_plug.
     """
     for node in survey.nodes:
-        wiring = survey.wiring[node]
-        if wiring.kind(bridge) == "bridge" and wiring.untagged_vlan(bridge) is None:
+        if survey.wiring[node].is_plain(bridge):
             why = f"{bridge} isn't VLAN aware on {node}, so {sid} can't start there with `trunks`"
             yield Trial("network", f"{bridge} trunk of {sid}", node, Trial.UNKNOWN, (sid,), _with_repair(why, bridge))
 
@@ -218,7 +217,7 @@ class _Reading:
         if interface := wiring.cut_off_by(*link):
             return _with_repair(f"a guest in this VLAN would cut off the interface {interface} of {node}", link.bridge)
         # the bridge for the tag stays until the node reboots, so it would also harm a guest that comes later
-        if wiring.would_divert(*link) and (sid := next(self._trunking(link), "")):
+        if wiring.is_plain(link.bridge) and (sid := next(self._trunking(link), "")):
             why = f"{link.bridge} isn't VLAN aware, so a test guest would take this VLAN away from {sid}"
             return _with_repair(why, link.bridge)
         return ""

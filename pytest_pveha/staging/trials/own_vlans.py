@@ -1,12 +1,15 @@
 """The VLANs that guests tag themselves, although their configuration doesn't name them. Only reads.
 
-On a VLAN-aware bridge, a NIC without ``tag`` and ``trunks`` may use every VLAN (pve-common, Network.pm, tap_plug).
+On a Linux bridge, a NIC without ``tag`` and ``trunks`` may use every VLAN (pve-common, Network.pm, tap_plug).
 """
 
 from collections.abc import Collection, Iterable, Mapping
 
+from pytest_pveha.base.clock import READ
 from pytest_pveha.handles.guests.guest_devices import Hardware, hardware, nics
 from pytest_pveha.handles.network import learned_vlans
+from pytest_pveha.handles.network.learned_vlans import LearnedVlans
+from pytest_pveha.handles.node import Node
 from pytest_pveha.staging.trials.survey import TrialSurvey
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -27,7 +30,18 @@ def with_own_vlans(
     known = [*announced, *((result.subject, result.guests) for result in survey.earlier if result.what == "network")]
     open_nics = {sid: _open_nics(survey, guests[sid], node) for sid, node in homes.items()}
     nodes = sorted({homes[sid] for sid, keys in open_nics.items() if keys})
-    learned = survey.site.nodes.named(nodes).each(learned_vlans.read) if nodes else {}
+
+    def read(node: Node) -> LearnedVlans:
+        bridges = {
+            (sid, key): bridge for sid in homes if homes[sid] == node.name for key, bridge in open_nics[sid].items()
+        }
+        on_plain_ones = [nic for nic, bridge in bridges.items() if survey.wiring[node.name].is_plain(bridge)]
+        vlans = learned_vlans.read(node) if len(on_plain_ones) < len(bridges) else {}
+        if on_plain_ones:
+            vlans |= learned_vlans.listen(node, on_plain_ones, survey.site.clock.deadline(READ))
+        return vlans
+
+    learned = survey.site.nodes.named(nodes).each(read) if nodes else {}
     completed = dict(guests)
     for sid, node in homes.items():
         config = dict(guests[sid].config)
@@ -48,7 +62,7 @@ def _open_nics(survey: TrialSurvey, guest: Hardware, node: str) -> dict[str, str
     bridges = {}
     for key, nic in nics(guest.config).items():
         names_its_vlans = nic.link.vlan or nic.trunks
-        if nic.is_connected and not names_its_vlans and wiring.untagged_vlan(nic.link.bridge) is not None:
+        if nic.is_connected and not names_its_vlans and wiring.kind(nic.link.bridge) == "bridge":
             bridges[key] = nic.link.bridge
     return bridges
 

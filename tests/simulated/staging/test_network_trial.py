@@ -252,6 +252,16 @@ def test_the_vlans_that_a_guest_tags_without_trunks_are_tried(lacking):
     assert lost_by_move(cluster.results, "vm:102", "pve1", "pve3") == [VLAN] * len(lacking)
 
 
+@pytest.mark.slow
+def test_no_test_guest_takes_a_vlan_from_a_guest_that_tags_it_on_a_plain_bridge():
+    cluster = Cluster(guest(102, node="pve1", ha=True), guest(103, node="pve2", ha=True, vlan=30), vlan_aware=False)
+    tag_itself(cluster, 30)
+    assert [str(network.link) for network in cluster.plan().announced if network.ports] == [PLAIN]
+    assert cluster.not_passed() == {(VLAN, ""): "unknown"}
+    (untried,) = (result for result in cluster.results if result.subject == VLAN)
+    assert sorted(untried.guests) == ["vm:102", "vm:103"]
+
+
 def test_an_untagged_guest_on_a_vlan_aware_bridge_has_one_network():
     planned = Cluster(vlan_aware=True).plan()
     assert [str(network.link) for network in planned.announced] == [PLAIN]

@@ -23,6 +23,7 @@ def _python3(call: Invocation) -> Result:
         "# pveha-neighbour 1": _neighbour,
         "# pveha-first-arp 1": _first_arp,
         "# pveha-offered-ports 1": offered_ports.play,
+        "# pveha-tagged-frames 1": _tagged_frames,
         "# pveha-pings 1": pings.play,
     }
     is_piped = call.args[:2] == ["-I", "-"] and len(call.args) == 4
@@ -73,6 +74,18 @@ def _neighbour(call: Invocation) -> Result:
     report["gave_way"] = bridge.neighbour.gave_way
     report["asked_ports"] = {address: sorted(one.ports) for address, one in bridge.neighbour.asked.items()}
     return Result(out=json.dumps(report) + "\n")
+
+
+def _tagged_frames(call: Invocation) -> Result:
+    """Play the program that listens for the VLANs that guests tag themselves."""
+    world = call.facts.world
+    ports = json.loads(call.args[3])["ports"]
+    heard = {}
+    for guest in world.guests.values():
+        port = bridges.port_of(guest, "net0")
+        if port in ports and call.facts.node.name in guest.processes:
+            heard[port] = list(world.points.ask("own_vlans", (), guest))
+    return Result(out=json.dumps({port: vlans for port, vlans in heard.items() if vlans}) + "\n")
 
 
 def _first_arp(call: Invocation) -> Result:
