@@ -422,7 +422,9 @@ def guest_restored(
 )
 def planned_restore(faults: Faults, guest: Guest, live: bool, in_group: bool) -> AbstractContextManager[RestoredCopy]:
     choice = chosen(faults.run.observer, guest)
-    return copy_of(faults.run, choice.fitted(faults.run.site) if in_group else choice, COPY_LASTS, live=live)
+    if in_group:  # the group gives it less memory if the node then lacks the whole
+        choice = replace(choice, less_memory=least_memory(choice.terms, guest.sid, choice.memory))
+    return copy_of(faults.run, choice, COPY_LASTS, live=live)
 
 
 @contextmanager
