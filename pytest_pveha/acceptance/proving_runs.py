@@ -252,7 +252,7 @@ class _Runs:
                 run: ProvingRun | None = self._against_doubt(guest.sid)
             case gaps.MISSES_RTO | gaps.MISSES_NEW_RTO | gaps.TRIAL_FAILED | gaps.ONLY_WARNED:
                 run = self._timing(guest) or QUICK_RUN
-            case gaps.MAY_MISS_RTO:
+            case gaps.MAY_MISS_RTO | gaps.NO_ROOM_TOGETHER:
                 run = self._after_shortening(guest, gap.fields["rto"])
             case gaps.BOOT_UNFINISHED | gaps.APPLICATION_UNASKED:
                 run = self._timing(guest)

@@ -12,11 +12,12 @@ from pytest_pveha.acceptance.sealed_runs import SourceRun
 from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.judge.recovery import GuestRecovery
 from pytest_pveha.logbook.kinds import Timed
-from pytest_pveha.terms.come_back import how_to_vouch
+from pytest_pveha.terms.come_back import Term, how_to_vouch
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.versions import version_numbers
+from pytest_pveha.terms.words import as_sentence
 
 SEEN_IN_A_COPY: Final = (
     gaps.COPY_LACKS_SERVICES,
@@ -103,18 +104,28 @@ def _lacks_a_working_guest(site: Evidence, guest: GuestRecovery) -> ProofGap | N
 
 
 def _is_broken(guest: GuestRecovery) -> bool:
-    """Return whether its copy lacked a service that no machine outside the cluster explains."""
-    is_not_enabled = guest.boot is not None and bool(guest.boot.not_enabled)
-    return is_not_enabled or bool(guest.lacked and not guest.needs.machines)
+    """Return whether its copy lacked a service that no machine outside the cluster explains, or hid its services.
+
+    A copy that hides them may lack one unseen, and then gets none of the guests that it asks for.
+    """
+    boot = guest.boot
+    if boot is None:
+        return False
+    is_hidden = boot.group is not None and not (boot.services and boot.services.compared)
+    return is_hidden or bool(boot.not_enabled) or bool(guest.lacked and not guest.needs.machines)
 
 
 def crowded(site: Evidence, guest: GuestRecovery, rto: float) -> ProofGap:
     """Return the gap of a guest that other boots may make late. A new restore helps only if those have come since."""
     copied_in = site.copied_in(guest.sid)
     then = copied_in.forecasts.get(guest.sid) if copied_in else None
-    if guest.needs.is_declared or (then and then.outlook.delay is not None and then.latest > rto):
-        return gaps.NO_ROOM_TOGETHER(latest=guest.latest, rto=rto)
-    return gaps.MORE_GUESTS()
+    if not (guest.needs.is_declared or (then and then.outlook.delay is not None and then.latest > rto)):
+        return gaps.MORE_GUESTS()
+    gap = gaps.NO_ROOM_TOGETHER(latest=guest.latest, rto=rto)
+    largest = guest.term_to_shorten(rto)
+    if largest and largest.name == Term.OTHER_BOOTS and not guest.needs.is_declared:
+        return gap
+    return replace(gap, remedy=as_sentence(guest.remedy(rto)))
 
 
 def starts_too_early(site: Evidence, guest: GuestRecovery) -> ProofGap | None:

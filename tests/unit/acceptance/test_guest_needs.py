@@ -9,6 +9,7 @@ import pytest
 
 from pytest_pveha.acceptance.guest_lines import guest_lines
 from pytest_pveha.acceptance.proving import gaps
+from pytest_pveha.acceptance.proving.guest_needs import crowded
 from pytest_pveha.acceptance.proving_runs import AdvisedRequirement, ProvingRun
 from pytest_pveha.acceptance.repairs import repairs
 from pytest_pveha.acceptance.repetition import due_steps
@@ -211,11 +212,16 @@ def test_a_restore_is_due_once_the_needed_guest_is_under_ha(lab: Lab, copied: Co
 
 
 @pytest.mark.parametrize("unmet", [[NAS], []])
+@pytest.mark.parametrize(
+    "db",
+    [replace(lacking(), not_enabled=["db.service"]), replace(copy(), services=None, lacked_alone=None)],
+    ids=["not enabled", "hidden by its firewall"],
+)
 def test_nothing_else_is_blamed_while_the_copy_of_a_needed_guest_doesnt_work(
-    lab: Lab, copied: Copied, unmet: list[str]
+    lab: Lab, copied: Copied, unmet: list[str], db: Timed
 ) -> None:
     web_lacks = lacking(needs=[DB], unmet=unmet)
-    copied(web_lacks, {"boot": replace(lacking(), not_enabled=["db.service"]).to_json()})
+    copied(web_lacks, {"boot": db.to_json()})
     assert web(lab).has_gap(gaps.NEED_UNPROVEN)
     turns(lab, **answers(db={"boot": copy().to_json()}, web={"boot": web_lacks.to_json()}))
     assert (web(lab).has_gap(gaps.NEED_CHANGED), job_restores_web(lab)) == (True, True)
@@ -318,8 +324,18 @@ def test_more_guests_at_once_need_a_restore_only_beyond_the_rto(lab: Lab, copied
     for _ in range(2):
         copied(copy(30))
     assert lab.record(guests=today(starts_together=9))["answer"]["within"] == 205 + 90
-    crowded = today(starts_together=10)
-    assert (web(lab, guests=crowded).has_gap(gaps.MORE_GUESTS), job_restores_web(lab, guests=crowded)) == (True, True)
+    ten = today(starts_together=10)
+    assert (web(lab, guests=ten).has_gap(gaps.MORE_GUESTS), job_restores_web(lab, guests=ten)) == (True, True)
+
+
+def test_the_remedy_of_a_crowded_guest_names_its_largest_term(lab: Lab, copied: Copied) -> None:
+    for _ in range(2):
+        copied(copy(30))
+    site = lab.status().evidence
+    guest = site.answers[WEB].forecast
+    outlook = replace(guest.outlook, starts_together=6, outside_needs=[NAS], fails_back_to="pve1")
+    late = replace(guest, outlook=outlook, boot=replace(lacking(unmet=[NAS]), services=guest.boot.services))
+    assert "--failback 0" in crowded(site, late, 300).remedy
 
 
 def test_what_a_copy_has_shown_expires_although_the_guest_has_restarted_since(
