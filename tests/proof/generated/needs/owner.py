@@ -189,7 +189,8 @@ class OwnerWithNeeds(Owner):
         """Yield the commands of each step that is worth a try: a run is due, or the owner has mended its guests."""
         for step in self.record.stored["completeness"]["steps"]:
             commands = [line for line in step["commands"] if line.startswith(("pveha plan", "pveha run", "pveha init"))]
-            is_worth_it = self.record.lacking or any(name in step["text"] for name in self._mended)
+            may_name_them = self._mended and " more" in step["text"]  # a long list is cut short
+            is_worth_it = self.record.lacking or may_name_them or any(name in step["text"] for name in self._mended)
             if commands and commands not in self._typed and is_worth_it:
                 yield commands
 
