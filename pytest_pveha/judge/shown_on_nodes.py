@@ -86,7 +86,7 @@ class ShownOnNodes:
     def _network(self, sid: str, node: str) -> str:
         """A probe uses one network, and we can't tell which. So it says nothing about a guest that has several."""
         networks = {trial.subject for trial in self._trials if trial.what == "network" and sid in trial.guests}
-        configured = [name for name in self._guests.get(sid, GuestOutlook()).networks if " with MTU " not in name]
+        configured = self._guests.get(sid, GuestOutlook()).links
         has_only_one = max(len(networks), len(configured)) <= 1
         return self._by_trials("network", sid, node, by_itself=(sid, node) in self._reached and has_only_one)
 

@@ -100,9 +100,9 @@ def test_a_copy_gets_a_lease_and_its_ports_are_tried(
 
 def test_a_copy_gets_its_originals_address(played: Played, tmp_path: Path) -> None:
     played.boot(told="10.1.2.3", lease="10.7.0.42")
-    assert not played.heard().has_lease
+    assert not played.heard().leased
     assert played.lease(tmp_path) == "10.7.0.42 via 10.7.0.1"
-    assert played.heard().has_lease
+    assert played.heard().leased == (PORT,)
 
 
 def test_a_copy_is_asked_at_the_addresses_that_its_original_was_seen_to_have(played: Played, tmp_path: Path) -> None:

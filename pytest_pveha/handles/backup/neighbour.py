@@ -40,8 +40,8 @@ class Heard(Reached):
     """Whether the program has stopped its copy, because the node ran short of memory."""
     asked_ports: Mapping[str, Collection[tuple[str, int]]] = field(default_factory=dict)
     """By address: the protocols and ports of those requests, such as ``("udp", 53)``."""
-    has_lease: bool = False
-    """Whether the program has given it an address by DHCP."""
+    leased: Collection[str] = ()
+    """The node's names for those of its NICs that the program has given an address by DHCP."""
 
     @property
     def shows_system(self) -> bool:
@@ -116,7 +116,7 @@ def heard(
         ports = {}
         for address, pairs in reply.values["asked_ports"].items():
             ports[address] = {(str(protocol), int(port)) for protocol, port in pairs}
-        gave_way, has_lease = (reply.values[key] is True for key in ("gave_way", "has_lease"))
-        return Heard(tuple(reply.words("addresses")), sockets, asked, gave_way, ports, has_lease)
+        gave_way = reply.values["gave_way"] is True
+        return Heard(tuple(reply.words("addresses")), sockets, asked, gave_way, ports, tuple(reply.words("leased")))
     except ValueError, TypeError, KeyError, AttributeError:
         raise ProtocolError(f"{reply.where} printed no report") from None

@@ -130,7 +130,7 @@ class Neighbour:
             "asked": asked,
             "asked_ports": {str(ip_address(address)): sorted(one.ports) for address, one in self._peers.asked.items()},
             "gave_way": self._room.gave_way,
-            "has_lease": any(nic.router for nic in self._nics),
+            "leased": [nic.name for nic in self._nics if nic.router],
         }
 
 

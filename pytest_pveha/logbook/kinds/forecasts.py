@@ -120,6 +120,11 @@ class GuestOutlook(Shape):
     def networks(self) -> list[str]:
         return [used for used in self.uses if not used.startswith("storage ")]
 
+    @property
+    def links(self) -> list[str]:
+        """Its bridges and VLANs, without the entries that only add an MTU."""
+        return [network for network in self.networks if " with MTU " not in network]
+
 
 @model
 class OutlookLine(LineData):

@@ -34,6 +34,9 @@ class AddressOwners:
             self._owners[address] = self._having({address}) or self._having(self._macs_behind(address, node))
         return self._owners[address]
 
+    def of_mac(self, mac: str) -> list[str]:
+        return self._having({mac})
+
     def _having(self, addresses: Collection[str]) -> list[str]:
         return [sid for sid, own in self._known.items() if not own.isdisjoint(addresses)]
 

@@ -1,9 +1,10 @@
 """Which DHCP servers give production guests their addresses."""
 
+from collections.abc import Iterable
 from contextlib import suppress
 
 from pytest_pveha.base.errors import SiteError
-from pytest_pveha.handles.guests.guest_leases import dhcp_servers
+from pytest_pveha.handles.guests.guest_leases import DhcpServer, dhcp_servers
 from pytest_pveha.observe.busy_agents import despite_freeze
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.offers import GUEST_TIMEOUT
@@ -14,18 +15,18 @@ class LeaseServers:
 
     def __init__(self, observer: Observer) -> None:
         self._observer = observer
-        self._told: dict[str, set[str]] = {}
+        self._told: dict[str, set[DhcpServer]] = {}
 
-    def of(self, sid: str) -> set[str]:
-        """Return their addresses for a guest that uses DHCP. If it can't tell us, another guest of its networks may."""
+    def of(self, sid: str, networks: Iterable[str]) -> set[DhcpServer]:
+        """Return the servers of a guest that uses DHCP in these networks. If it can't tell us, other guests may."""
+        return self._told_by(sid) or set[DhcpServer]().union(*map(self._of_network, networks))
+
+    def _of_network(self, network: str) -> set[DhcpServer]:
         guests = self._observer.outlook.guests
-        networks = set(guests[sid].networks if sid in guests else ())
-        neighbours = [
-            other for other, outlook in guests.items() if outlook.networks and networks >= {*outlook.networks}
-        ]
-        return next(filter(None, map(self._told_by, (sid, *neighbours))), set())
+        only_there = [sid for sid, guest in guests.items() if guest.links == [network]]
+        return next(filter(None, map(self._told_by, only_there)), set())
 
-    def _told_by(self, sid: str) -> set[str]:
+    def _told_by(self, sid: str) -> set[DhcpServer]:
         if sid not in self._told:
             self._told[sid] = set()
             site = self._observer.site

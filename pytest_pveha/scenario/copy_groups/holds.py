@@ -1,6 +1,7 @@
 """How long a copy must do without other guests: before its first request, and for a further layer of its needs."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from itertools import chain
 from typing import Final
 
 from pytest_pveha.judge.recovery import GuestRecovery, with_needs, with_neighbours
@@ -42,6 +43,17 @@ def longest_wait(outlook: OutlookLine, sid: str, boots: Mapping[str, float]) -> 
         boot = Timed(high=_SLOWER * seconds)
         guests.append(GuestRecovery(need, outlook.guests.get(need, GuestOutlook()), earlier.failovers, boot))
     return max(with_needs(guests)[sid].longest_wait, _by_earlier_runs(outlook, sid))
+
+
+def staggered_starts[Copy](needs: Mapping[Copy, Iterable[Copy]], boot: Callable[[Copy], float]) -> dict[Copy, float]:
+    """Return the seconds after which each copy starts, so that those that need it have booted. A circle is cut."""
+
+    def start(copy: Copy, later: frozenset[Copy]) -> float:
+        clients = [client for client, its_needs in needs.items() if copy in its_needs and client not in later]
+        return max((start(client, later | {client}) + boot(client) for client in clients), default=0.0)
+
+    copies = dict.fromkeys([*needs, *chain(*needs.values())])
+    return {copy: start(copy, frozenset({copy})) for copy in copies}
 
 
 def _by_earlier_runs(outlook: OutlookLine, sid: str) -> float:

@@ -125,6 +125,11 @@ class Member(OneCopy):
         return first.began, max(first.responded, first.booted, self._first_ports_at)
 
     @property
+    def first_boot_seconds(self) -> float:
+        began, ended = self.first_boot
+        return (ended - began) / SECOND
+
+    @property
     def was_restarted(self) -> bool:
         return len(self._starts) > 1
 
@@ -212,7 +217,7 @@ class Member(OneCopy):
             self._expect_end(hold.remaining())
             yield from self.wait_for(Condition(f"the copy of {self.sid} keeps its services", ask, limit=limit))
 
-    def restart(self, until_help: UntilHelp, pause: float = 0.0) -> Steps[None]:
+    def restart(self, until_help: UntilHelp, pause: float = 0.0, longer: float = 0.0) -> Steps[None]:
         """Stop the copy, start it after that pause, and follow its boot. A failure says nothing against its backup."""
         self._run.site.copies.stop(self.copy.sid, self.copy.node, self._clock.deadline(READ))
         try:
@@ -222,14 +227,18 @@ class Member(OneCopy):
             yield from self._start(self.wait_for)
         except NotMet as error:
             raise CantTell(f"the copy of {self.sid} boots a second time", 0.0, error.last_seen) from None
-        yield from self.follow(until_help)
+        yield from self.follow(until_help, longer)
 
-    def boot_aside(self, pause: float) -> Steps[None]:
-        """Restart the copy only to see when it is back. Its earlier boot stays the one that counts."""
+    def boot_aside(self, pause: float, needs_later: float) -> Steps[None]:
+        """Restart the copy after that pause, only to see when it is back. Its earlier boot stays the one that counts.
+
+        Args:
+            needs_later: the most seconds by which the copies that it needs start later.
+        """
         watch = self.watch
         starts = len(self._starts)
         self.back_again_at = 0
-        yield from self.restart(lambda _: inf, pause)
+        yield from self.restart(lambda _: inf, pause, needs_later)
         if self.watch is not None and self.watch.answer.verdict == "yes":
             self.back_again_at = self.watch.at
         self.watch = watch
@@ -243,11 +252,12 @@ class Member(OneCopy):
                 self._run.site.copies.stop(copy.sid, copy.node, self._clock.deadline(READ))
                 yield replace(copies.stopped(copy), limit=_STOPS)
 
-    def follow(self, until_help: UntilHelp) -> Steps[None]:
-        """Wait until its services are back, or until it is time to help it."""
+    def follow(self, until_help: UntilHelp, longer: float = 0.0) -> Steps[None]:
+        """Wait until its services are back, or until it is time to help it. ``longer`` adds to our patience."""
         is_new_boot = not self._starts[-1].booted and (self.watch is None or self.watch.at < self.started_at)
         watch = self.watch = watch_of(self._observer, self.copy)
-        patience = self._clock.deadline(self.copy.patience)
+        limit = self.copy.patience + longer
+        patience = self._clock.deadline(limit)
 
         def ask(_: Observer) -> Answer:
             answer = watch.look()
@@ -259,7 +269,7 @@ class Member(OneCopy):
             return answer if left_alone else yes(answer.saw)
 
         with self._telling_its_end(), suppress(NotMet, CantTell):  # the watch says how it ended
-            yield from self.wait_for(Condition(f"the copy of {self.sid} has booted", ask, limit=self.copy.patience))
+            yield from self.wait_for(Condition(f"the copy of {self.sid} has booted", ask, limit=limit))
         if is_new_boot:
             self._starts[-1].booted = watch.booted_at
 

@@ -12,18 +12,21 @@ after a name lookup, we still see whether it waits for those.
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from math import inf
 from typing import Final, NamedTuple
 
 from pytest_pveha.base.clock import READ, SECOND
 from pytest_pveha.handles.backup import neighbour
+from pytest_pveha.handles.backup.closed_network import port_of
 from pytest_pveha.handles.backup.neighbour import Heard, Request
+from pytest_pveha.handles.guests.guest_devices import nics
 from pytest_pveha.logbook.kinds import GroupBoot
 from pytest_pveha.observe.concurrent_waits import Steps, side_by_side
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.address_owners import AddressOwners
 from pytest_pveha.observe.site_facts.lease_servers import LeaseServers
-from pytest_pveha.scenario.copy_groups.holds import longest_wait
+from pytest_pveha.scenario.copy_groups.holds import longest_wait, staggered_starts
 from pytest_pveha.scenario.copy_groups.member import Member
 
 MOST_ROUNDS: Final = 16
@@ -83,7 +86,8 @@ class _Story:
     resumes: float = 0.0
     also_asked: Collection[str] = ()
     """The guests that it had asked for when it came up alone."""
-    has_lease: bool = False
+    leased: Collection[str] = ()
+    """The ports of its NICs that have taken a lease from us."""
 
     @property
     def tries(self) -> int:
@@ -119,7 +123,7 @@ class Needs:
         self._may_join = may_join
         self._join = join
         self._stories: dict[str, _Story] = {}
-        self._owners: AddressOwners | None = None
+        self._room_may_come = False
         self._lease_servers = LeaseServers(observer)
         self._longest_waits: dict[tuple[str, frozenset[str]], float] = {}
 
@@ -165,10 +169,11 @@ class Needs:
         """Connect and restart the copies that lack a service, until all are back or nothing more can help.
 
         Args:
-            room_may_come: don't restart those that await room, because that would hide whether they wait.
+            room_may_come: those that await room get neither lookups nor a restart, which would hide how they wait.
         """
+        self._room_may_come = room_may_come
         for _ in range(MOST_ROUNDS):
-            if not (self._connect_wishes() or self._restart_who_gave_up(room_may_come)):
+            if not (self._connect_wishes() or self._restart_who_gave_up()):
                 break
         # the hold has hidden how long these boot by themselves
         waiting = [member for member in self._members.values() if self._has_waited(member) and not member.is_needed]
@@ -202,9 +207,13 @@ class Needs:
 
     def leased_by(self, member: Member) -> list[str]:
         """Return the guests that give the copy's original its address, if the copy has taken one from us."""
-        if not self._story(member).has_lease:
-            return []
-        return sorted({sid for address in self._lease_servers.of(member.sid) for sid in self._having(address, member)})
+        copy = member.copy
+        leased = self._story(member).leased
+        networks = [str(nic.link) for key, nic in nics(copy.saved).items() if port_of(copy.sid, key) in leased]
+        sids: set[str] = set()
+        for server in self._lease_servers.of(member.sid, networks) if networks else ():
+            sids.update(self._having(server.address, member) or self._owners.of_mac(server.mac))
+        return sorted(sids - {member.sid})
 
     def _how_it_came_back(self, member: Member) -> _Reaction:
         story = self._story(member)
@@ -239,12 +248,9 @@ class Needs:
         What follows a need's boot counts as resuming. A copy that doesn't come back has given up.
         """
         unshown = {member: needs for member in waiting if (needs := self._needs_with_unshown_ports(member))}
-        pauses = dict.fromkeys(unshown, 0.0)
-        for member, needs in unshown.items():
-            began, ended = member.first_boot
-            for need in needs:
-                pauses[need] = max(pauses.get(need, 0.0), min((ended - began) / SECOND, member.hold))
-        self._take(member.by_itself(member.boot_aside(pause)) for member, pause in pauses.items())
+        pauses = staggered_starts(unshown, lambda member: min(member.first_boot_seconds, member.hold))
+        last_start = max(pauses.values(), default=0.0)
+        self._take(member.by_itself(member.boot_aside(pause, last_start - pause)) for member, pause in pauses.items())
         for member, needs in unshown.items():
             story = self._story(member)
             if not member.back_again_at:
@@ -291,10 +297,10 @@ class Needs:
             self._follow_again(wishes.keys())
         return bool(wishes)
 
-    def _restart_who_gave_up(self, room_may_come: bool) -> bool:
+    def _restart_who_gave_up(self) -> bool:
         """Restart the copies that have all they asked for, and still lack a service. Return False if there is none."""
         stuck = [member for member in self._lacking() if self._may_restart(member)]
-        stuck = [member for member in stuck if not (room_may_come and self.awaits_room(member))]
+        stuck = [member for member in stuck if not (self._room_may_come and self.awaits_room(member))]
         # one whose need has given up may only be waiting for that
         restarting = [member for member in stuck if set(stuck).isdisjoint(self._needs_of(member))] or stuck
         for member in restarting:
@@ -360,7 +366,10 @@ class Needs:
         """Return for how many seconds more we wait, before a copy that had its first hold gets guests or a restart."""
         story = self._story(member)
         if wishes := self._next_wishes(member):
-            return self._hold_left(member, wishes) if self._members.keys() >= set(wishes.values()) else 0.0
+            if self._members.keys() >= set(wishes.values()):
+                return self._hold_left(member, wishes)
+            # the others are restored during its hold, but nobody watches it meanwhile
+            return self._hold_left(member, wishes, only_to_resume=True)
         is_in_vain = any(self._story(need).is_stuck for need in self.with_peers([member])[1:])
         if not (self._may_restart(member) or is_in_vain or member.lacks_what_is_not_enabled):
             return inf
@@ -370,17 +379,19 @@ class Needs:
         followed = (self._clock.now().mono - max(story.followed_since, member.started_at)) / SECOND
         return max(0.0, patience - followed)
 
-    def _hold_left(self, member: Member, wishes: Mapping[str, str]) -> float:
+    def _hold_left(self, member: Member, wishes: Mapping[str, str], *, only_to_resume: bool = False) -> float:
         """Return for how many seconds more the copy must do without these guests.
 
-        Its first hold has lasted for its RTO. A later one lasts only as long as its needs can take.
+        Its first hold has lasted for its RTO. A later one lasts only as long as its needs can take. If it had asked
+        for them before its last connection, it also gets the time to resume without them.
         """
         story = self._story(member)
         if not story.peers or member.has_failed:
             return 0.0
-        hold = 0.0 if member.is_needed else self._longest_wait(member, wishes.values())
+        hold = 0.0 if member.is_needed or only_to_resume else self._longest_wait(member, wishes.values())
         if all(story.asked_since[address] <= story.connected_at for address in wishes):
-            hold = max(hold, 2 * story.pause + _RESUMES)
+            boot = member.first_boot_seconds if story.was_restarted_since else 0.0
+            hold = max(hold, boot + 2 * story.pause + _RESUMES)
         return max(0.0, min(hold, member.hold) - self._held_for(member, wishes))
 
     def _longest_wait(self, member: Member, wished: Iterable[str]) -> float:
@@ -388,10 +399,7 @@ class Needs:
         needs = [*self._needs_of(member), *(self._members[sid] for sid in wished)]
         if any(need.lacks_a_service or self._story(need).peers for need in needs):
             return inf
-        boots = {}
-        for need in needs:
-            began, ended = need.first_boot
-            boots[need.sid] = (ended - began) / SECOND
+        boots = {need.sid: need.first_boot_seconds for need in needs}
         key = member.sid, frozenset(boots)
         if key not in self._longest_waits:
             self._longest_waits[key] = longest_wait(self._observer.outlook, member.sid, boots)
@@ -459,8 +467,15 @@ class Needs:
         asked_once = {address: sid for address, sid in wishes.items() if address not in pauses}
         if member.has_failed and asked_once:  # a failed service doesn't ask again
             return asked_once
-        longest = _SAME_RHYTHM * min(pauses.values(), default=0.0) + 1
+        awaited = [request.pause for address, request in requests.items() if self._awaits_room_for(address, member)]
+        longest = _SAME_RHYTHM * min([*pauses.values(), *awaited], default=0.0) + 1
         return asked_once | {address: wishes[address] for address, pause in pauses.items() if pause <= longest}
+
+    def _awaits_room_for(self, address: str, member: Member) -> bool:
+        """Return whether the copy keeps asking for a guest that didn't fit, and may still."""
+        if not self._room_may_come or self._story(member).requests[address].tries == 1:
+            return False
+        return any(self._members[sid].has_no_room for sid in self._having(address, member) if sid in self._members)
 
     def _can_be_reached(self, sid: str) -> bool:
         other = self._members.get(sid)
@@ -472,7 +487,7 @@ class Needs:
         heard = member.heard() if member.copy.has_neighbour else Heard()
         story.requests = heard.asked
         story.ports = heard.asked_ports
-        story.has_lease = heard.has_lease
+        story.leased = heard.leased
         story.asked_since = dict.fromkeys(story.requests, self._clock.now().mono) | story.asked_since
         story.pause_before = dict.fromkeys(story.requests, story.pause) | story.pause_before
         return story.requests
@@ -481,13 +496,13 @@ class Needs:
         """Return the other guests that have the address. A VM without an agent may have told it only as a copy."""
         if not address:
             return []
-        if self._owners is None:
-            self._owners = AddressOwners(self._observer.site, self._copy_ids())
         sids = self._owners.of(address, asker.copy.node)
         if not sids:
             mute = [other for other in self._members.values() if other.is_there and not other.copy.has_agent]
             sids = [other.sid for other in mute if other.copy.has_neighbour and address in other.heard().addresses]
         return [sid for sid in sids if sid != asker.sid]
 
-    def _copy_ids(self) -> set[str]:
-        return {member.copy.sid for member in self._members.values() if member.is_there}
+    @cached_property
+    def _owners(self) -> AddressOwners:
+        copies = {member.copy.sid for member in self._members.values() if member.is_there}
+        return AddressOwners(self._observer.site, copies)

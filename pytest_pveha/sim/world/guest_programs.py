@@ -1,11 +1,14 @@
 """The programs of a guest's operating system, Linux or Windows, and what they print. The canary's is in canaries.py."""
 
 import hashlib
+import re
 from collections.abc import Sequence
 from typing import Final
 
 from pytest_pveha.sim.world import guest_listings, guest_services
+from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.sim.world.model import Guest
+from pytest_pveha.sim.world.network import Network
 lazy from pytest_pveha.sim.world.core import Core
 
 CLIENTS: Final = frozenset({"curl", "pg_isready", "sqlcmd"})
@@ -64,14 +67,8 @@ def run(world: Core, guest: Guest, words: Sequence[str]) -> tuple[int, str, str]
             return 0, guest_listings.mounts(world, guest), ""
         case ["/bin/sh", "-c", script, _, names] if "/etc/fstab" in script:
             return 0, guest_listings.named_at_boot(world, guest, names.splitlines()), ""
-        case ["/bin/sh", "-c", script] if "SERVER_ADDRESS" in script:
-            return (
-                0,
-                "".join(f"/run/systemd/netif/leases/2:SERVER_ADDRESS={one}\n" for one in _leased(world, guest)),
-                "",
-            )
-        case ["powershell", *_, script] if "DHCPServer" in script:
-            return 0, "".join(f"{server}\r\n" for server in _leased(world, guest)), ""
+        case ["/bin/sh" | "powershell", *_, script] if "SERVER_ADDRESS" in script or "DHCPServer" in script:
+            return 0, _lease(world, guest), ""
         case ["docker", "ps", *_]:
             return 0, "".join(f"{name}\n" for name in guest_services.containers(world, guest)), ""
         case ["docker", "container", "inspect", *_]:
@@ -88,12 +85,15 @@ def run(world: Core, guest: Guest, words: Sequence[str]) -> tuple[int, str, str]
     return 2, "", f"{words[0]}: these arguments are not simulated\n"
 
 
-def _leased(world: Core, guest: Guest) -> list[str]:
-    """Return the address of the guest's DHCP server, if it has one."""
-    server = guest.spec.dhcp_server
-    if server.startswith(("vm:", "ct:")):
-        return [world.network.guest_address(int(server[3:]))]
-    return [server] if server else []
+def _lease(world: Core, guest: Guest) -> str:
+    """Return the address of the guest's DHCP server, and that server's line in its neighbour table."""
+    address = guest.spec.dhcp_server
+    for server in world.guests.values():
+        if server.sid == address:
+            address = Network.guest_address(server.vmid)
+            macs = re.findall(r"(?:\w\w:){5}\w\w", config_of(world, server).get("net0", ""))
+            return f"{address}\n" + "".join(f"{address} 0x1 0x2 {mac} * eth0\n" for mac in macs)
+    return f"{address}\n"
 
 
 def _checksum(guest: Guest, path: str) -> str:

@@ -7,6 +7,8 @@ import pytest
 from pytest_pveha.base.clock import SECOND
 from pytest_pveha.judge.recovery import recoveries_of
 from pytest_pveha.judge.stored_verdict import Verdict
+from pytest_pveha.observe.site_facts.address_owners import AddressOwners
+from pytest_pveha.scenario.copy_groups.holds import staggered_starts
 from pytest_pveha.sim.world.guest_needs import GuestNeeds
 from tests.support import whole_run
 
@@ -218,6 +220,23 @@ def test_a_copy_shows_how_it_waits_for_its_name_servers_also_if_it_then_needs_a_
 
 
 @pytest.mark.slow
+def test_a_name_server_of_another_node_is_not_restored_for_a_lookup():
+    """Nobody would watch the copy meanwhile, so that restore would count as its time to resume."""
+    outcome = restored(
+        guest("vm:101", needs="vm:105", also_asks=["vm:106"]),
+        guest("vm:102", needs="vm:105", also_asks=["vm:106"], gives_up=True),
+        guest("vm:105"),
+        guest("vm:106", "pve2"),
+        rto="8 min",
+        within="10 min",
+    )
+    shop = groups(outcome)["vm:101"]
+    assert (shop["needs"], shop["also_asked"], shop["resumes"] < 10) == (["vm:105"], ["vm:106"], True)
+    assert boots(outcome)["vm:102"]["high"] < 60
+    assert restores(outcome).count("vm:106") == 1
+
+
+@pytest.mark.slow
 def test_a_guest_that_waits_for_names_and_then_gives_up_on_a_later_port_of_the_same_guest_is_found(monkeypatch):
     tries_once = GuestNeeds._try
 
@@ -236,6 +255,12 @@ def test_a_guest_that_waits_for_names_and_then_gives_up_on_a_later_port_of_the_s
     )
     once, again = (groups(outcome)[sid] for sid in ("vm:101", "vm:102"))
     assert (once["gives_up"], "gives_up" in again, again["resumes"] < 20) == (True, False, True), outcome.output
+
+
+def test_each_copy_of_a_chain_starts_when_all_that_need_it_have_booted():
+    boots = {"front": 60, "app": 4, "db": 10}
+    assert staggered_starts({"app": ["db"], "front": ["app", "db"]}, boots.get) == {"front": 0, "app": 60, "db": 64}
+    assert staggered_starts({"app": ["db"], "db": ["app"]}, boots.get) == {"app": 10, "db": 4}
 
 
 @pytest.mark.slow
@@ -503,7 +528,8 @@ def test_a_protected_guest_isnt_restored_for_a_copy_that_needs_it():
 
 
 @pytest.mark.slow
-def test_a_copy_that_takes_a_lease_names_the_guest_that_gives_its_original_one():
+def test_a_copy_that_takes_a_lease_names_the_guest_that_gives_its_original_one(monkeypatch):
+    monkeypatch.setattr(AddressOwners, "_macs_behind", lambda *_: frozenset())  # no node is in the guests' subnet
     outcome = restored(
         guest("vm:101", dhcp_server="vm:110"),
         guest("vm:102", dhcp_server="vm:110", agent=False, services=[{"port": 443}]),

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.handles.guests.guest_leases import servers_in
+from pytest_pveha.handles.guests.guest_leases import DhcpServer, servers_in
 
 DHCLIENT = "/var/lib/dhcp/dhclient.eth0.leases:  option dhcp-server-identifier {};\n"
 
@@ -23,11 +23,24 @@ DHCLIENT = "/var/lib/dhcp/dhclient.eth0.leases:  option dhcp-server-identifier {
     ],
 )
 def test_a_lease_names_its_server(listing):
-    assert servers_in(listing) == {"10.77.0.5"}
+    assert servers_in(listing) == {DhcpServer("10.77.0.5")}
 
 
 def test_each_nic_may_have_its_own_server():
-    assert servers_in("10.77.0.5\r\n10.78.0.5\r\n") == {"10.77.0.5", "10.78.0.5"}
+    assert servers_in("10.77.0.5\r\n10.78.0.5\r\n") == {DhcpServer("10.77.0.5"), DhcpServer("10.78.0.5")}
+
+
+@pytest.mark.parametrize(
+    "table",
+    [
+        "IP address       HW type     Flags       HW address            Mask     Device\n"
+        "10.77.0.5        0x1         0x2         bc:24:11:00:0a:01     *        eth0\n"
+        "10.77.0.50       0x1         0x2         bc:24:11:00:0a:02     *        eth0\n",
+        "\r\nInterface: 10.77.0.9 --- 0x4\r\n  10.77.0.5             BC-24-11-00-0A-01     dynamic   \r\n",
+    ],
+)
+def test_the_neighbour_table_has_the_servers_mac_address(table):
+    assert servers_in(f"10.77.0.5\n{table}") == {DhcpServer("10.77.0.5", "bc:24:11:00:0a:01")}
 
 
 def test_a_guest_without_a_lease_names_none():

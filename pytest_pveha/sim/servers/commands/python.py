@@ -56,13 +56,14 @@ def _neighbour(call: Invocation) -> Result:
     bridge.neighbour.spoken_to = job["spoken_to"]
     addresses = []
     sockets = []
-    has_lease = False
+    leased = []
     for guest in world.guests.values():
         plugged = [key for key, nic in bridges.nics(world, guest).items() if nic.get("bridge") in job["bridges"]]
         is_heard = any(bridges.port_of(guest, key) in bridge.neighbour.nics for key in plugged)
         if not is_heard or node.name not in guest.processes:
             continue
-        has_lease |= bool(guest.spec.dhcp_server) and guest_services.has_network(world, guest)
+        if guest.spec.dhcp_server and guest_services.has_network(world, guest):
+            leased.append(bridges.port_of(guest, "net0"))
         own = bridges.copy_address(world, guest)
         addresses.append(own if own and guest_services.has_network(world, guest) else _LINK_LOCAL)
         if own:
@@ -70,7 +71,7 @@ def _neighbour(call: Invocation) -> Result:
             accepting = set(guest_services.accepting(world, guest)) - mute
             sockets += [(own, port) for port in sorted(accepting) if any(port in tried for tried in (wanted, *swept))]
     asked = {address: [one.tries, one.pause, one.via] for address, one in bridge.neighbour.asked.items()}
-    report: dict[str, object] = {"addresses": addresses, "sockets": sockets, "asked": asked, "has_lease": has_lease}
+    report: dict[str, object] = {"addresses": addresses, "sockets": sockets, "asked": asked, "leased": leased}
     report["gave_way"] = bridge.neighbour.gave_way
     report["asked_ports"] = {address: sorted(one.ports) for address, one in bridge.neighbour.asked.items()}
     return Result(out=json.dumps(report) + "\n")
@@ -80,7 +81,7 @@ def _tagged_frames(call: Invocation) -> Result:
     """Play the program that listens for the VLANs that guests tag themselves."""
     world = call.facts.world
     ports = json.loads(call.args[3])["ports"]
-    heard = {}
+    heard: dict[str, list[int]] = {}
     for guest in world.guests.values():
         port = bridges.port_of(guest, "net0")
         if port in ports and call.facts.node.name in guest.processes:
