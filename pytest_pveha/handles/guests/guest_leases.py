@@ -13,15 +13,15 @@ from pytest_pveha.handles.guests.agent import Inside
 from pytest_pveha.handles.guests.guest_system import run_program
 from pytest_pveha.handles.programs.neighbour_nic import dhcp_options
 
-OF_LINUX: Final = (
-    "grep -sH -e ^SERVER_ADDRESS= -e 'option dhcp-server-identifier' "
-    "/run/systemd/netif/leases/* /var/lib/dhc*/*.lease*; "
+_AS_TEXT: Final = ("/run/systemd/netif/leases/*", "/var/lib/dhc*/*.lease*")
+_OF_LINUX: Final = (
+    f"grep -sH -e ^SERVER_ADDRESS= -e 'option dhcp-server-identifier' {' '.join(_AS_TEXT)}; "
     "nmcli -t -f DHCP4 device show | grep dhcp_server_identifier; "
-    'for lease in /var/lib/dhcpcd*/*.lease; do od -An -v -j240 -tu1 -w4096 "$lease"; done; '
+    'for reply in /var/lib/dhcpcd*/*.lease; do od -An -v -j240 -tu1 -w4096 "$reply"; done; '
     "cat /proc/net/arp"
 )
 """dhcpcd stores the server's reply as it came, whose options begin at byte 240."""
-OF_WINDOWS: Final = "(Get-CimInstance Win32_NetworkAdapterConfiguration -Filter DHCPEnabled=True).DHCPServer; arp -a"
+_OF_WINDOWS: Final = "(Get-CimInstance Win32_NetworkAdapterConfiguration -Filter DHCPEnabled=True).DHCPServer; arp -a"
 
 _SERVER_IDENTIFIER: Final = 54
 _NAMED = re.compile(r"^(?P<source>.*?)(?P<address>\d+\.\d+\.\d+\.\d+);?\s*$", re.MULTILINE)
@@ -37,8 +37,9 @@ class DhcpServer(NamedTuple):
 
 def dhcp_servers(inside: Inside, deadline: Deadline) -> set[DhcpServer]:
     """Return the guest's servers; none if it has no lease that we can read."""
-    words = ("powershell", "-NoProfile", "-Command", OF_WINDOWS) if inside.is_windows() else ("/bin/sh", "-c", OF_LINUX)
-    return servers_in(run_program(inside, deadline, *words).out)
+    if inside.is_windows():
+        return servers_in(run_program(inside, deadline, "powershell", "-NoProfile", "-Command", _OF_WINDOWS).out)
+    return servers_in(run_program(inside, deadline, "/bin/sh", "-c", _OF_LINUX).out)
 
 
 def servers_in(listing: str) -> set[DhcpServer]:

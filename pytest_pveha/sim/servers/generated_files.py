@@ -307,6 +307,7 @@ _FIXED: dict[str, str] = {
     **{f"{_HUGE_PAGES}-{size}kB/free_hugepages": "0\n" for size in (2048, 1048576)},
     "/proc/sys/kernel/sysrq": "438\n",
     SYSRQ: "",
+    "/dev/watchdog": "",
     "/proc/loadavg": "0.10 0.10 0.10 1/300 2000\n",
     "/sys/class/dmi/id/bios_version": "2.19.1\n",
     "/sys/class/dmi/id/product_name": "Simulated Server\n",
