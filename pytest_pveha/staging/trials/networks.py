@@ -137,7 +137,7 @@ class _Reading:
         for sid in sorted(_counted_while_down(survey) & down):
             self.hardware[sid], self._homes[sid] = hardware(survey.configured[sid]), state.guests[sid].node
         planned = [(str(network.link), network.guests.keys()) for network in announced]
-        self.hardware = with_own_vlans(survey, self.hardware, self._homes, planned)
+        self.hardware = with_own_vlans(survey, self.hardware, self._homes, planned, listens=not announced)
         self._cluster = site.cluster.membership().cluster
         self._allowed = survey.nodes
         self._rules = state.ha.rules

@@ -5,7 +5,6 @@ On a Linux bridge, a NIC without ``tag`` and ``trunks`` may use every VLAN (pve-
 
 from collections.abc import Collection, Iterable, Mapping
 
-from pytest_pveha.base.clock import READ
 from pytest_pveha.handles.guests.guest_devices import Hardware, hardware, nics
 from pytest_pveha.handles.network import learned_vlans
 from pytest_pveha.handles.network.learned_vlans import LearnedVlans
@@ -19,6 +18,8 @@ def with_own_vlans(
     guests: Mapping[str, Hardware],
     homes: Mapping[str, str],
     announced: Iterable[tuple[str, Collection[str]]] = (),
+    *,
+    listens: bool = False,
 ) -> dict[str, Hardware]:
     """Return the guests' hardware as if ``trunks`` listed the VLANs in which their nodes have heard them.
 
@@ -26,6 +27,7 @@ def with_own_vlans(
 
     Args:
         announced: the name of each network of the plan, with its guests.
+        listens: whether to take the seconds that bridges need which aren't VLAN aware.
     """
     known = [*announced, *((result.subject, result.guests) for result in survey.earlier if result.what == "network")]
     open_nics = {sid: _open_nics(survey, guests[sid], node) for sid, node in homes.items()}
@@ -37,8 +39,8 @@ def with_own_vlans(
         }
         on_plain_ones = [nic for nic, bridge in bridges.items() if survey.wiring[node.name].is_plain(bridge)]
         vlans = learned_vlans.read(node) if len(on_plain_ones) < len(bridges) else {}
-        if on_plain_ones:
-            vlans |= learned_vlans.listen(node, on_plain_ones, survey.site.clock.deadline(READ))
+        if on_plain_ones and listens:
+            vlans |= survey.tagged_on(node, on_plain_ones)
         return vlans
 
     learned = survey.site.nodes.named(nodes).each(read) if nodes else {}

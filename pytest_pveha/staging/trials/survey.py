@@ -1,12 +1,14 @@
 """One reading of the site for trials: production's guests, and the room for ours. Only reads."""
 
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from functools import cached_property
 
+from pytest_pveha.base.clock import READ
 from pytest_pveha.base.passes import in_parallel, one_pass
 from pytest_pveha.handles.guests.guest_devices import Hardware, hardware
-from pytest_pveha.handles.network import underlying_nics
+from pytest_pveha.handles.network import learned_vlans, underlying_nics
+from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes import software
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storages import Defined
@@ -33,6 +35,7 @@ class TrialSurvey:
         self.earlier = earlier
         """The results of the trials so far, with those of an update's baseline."""
         self._usable: dict[tuple[str, str], list[Defined]] = {}
+        self._tagged: dict[str, learned_vlans.LearnedVlans] = {}
 
     @cached_property
     def production(self) -> dict[str, dict[str, str]]:
@@ -58,6 +61,12 @@ class TrialSurvey:
     @cached_property
     def wiring(self) -> dict[str, underlying_nics.RingWiring]:
         return self.site.nodes.each(underlying_nics.wiring)
+
+    def tagged_on(self, node: Node, nics: Iterable[tuple[str, str]]) -> learned_vlans.LearnedVlans:
+        """Return the VLANs in which these NICs of that node's guests send. That takes some seconds."""
+        if node.name not in self._tagged:
+            self._tagged[node.name] = learned_vlans.listen(node, nics, self.site.clock.deadline(READ))
+        return self._tagged[node.name]
 
     @property
     def avoided_bridges(self) -> tuple[str, ...]:
