@@ -5,6 +5,7 @@ Method: contributing/judging.md, "Comparing runs".
 
 import hashlib
 import json
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
@@ -138,10 +139,17 @@ class _Event:
         load = boot.group.load
         return round(1 + load.delay / load.own, 3) if load and load.own else boot.group.copies
 
+    @property
+    def _restores_with_own_numbers(self) -> list[FaultRecord]:
+        """A group gives a removed copy's number to the next one. We can't tell the tasks of these two apart."""
+        faults = chain.from_iterable((*test.faults, *test.background) for test in self.group)
+        uses = Counter(_number_of_copy(fault) for fault in faults if "copy" in fault.params)
+        return [fault for fault in _restores(self.test) if uses[_number_of_copy(fault)] == 1]
+
     def _start_tasks(self) -> Iterator[Figure]:
-        originals = {_number_of_copy(fault): fault.restores for fault in _restores(self.test)}
+        originals = {_number_of_copy(fault): fault.restores for fault in self._restores_with_own_numbers}
         for task, number, seconds in self.test.task_seconds:
-            if task not in STARTS or (originals and number not in originals):
+            if task not in STARTS or (_restores(self.test) and number not in originals):
                 continue
             guest = GuestId.vm(number) if task == "qmstart" else GuestId.container(number)
             if guest.is_container and not (originals or self._is_orderly):  # a crashed one waits for its disks
@@ -152,7 +160,7 @@ class _Event:
 
     def _restore_tasks(self) -> Iterator[Figure]:
         took = {number: seconds for task, number, seconds in self.test.task_seconds if task in _RESTORES}
-        for fault in _restores(self.test):
+        for fault in self._restores_with_own_numbers:
             seconds = took.get(_number_of_copy(fault))
             at_once = _restores(*self.group) if fault.params.get("is_shared") else [fault]
             size = sum(real(other.params.get("size")) or 0 for other in at_once)

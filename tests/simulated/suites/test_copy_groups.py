@@ -5,9 +5,11 @@ from functools import partial
 import pytest
 
 from pytest_pveha.base.clock import SECOND
+from pytest_pveha.judge.lines_to_records import gather
 from pytest_pveha.judge.recovery import recoveries_of
 from pytest_pveha.judge.stored_verdict import Verdict
 from pytest_pveha.observe.site_facts.address_owners import AddressOwners
+from pytest_pveha.results.history.figures import RESTORE_TASK, START_TASK, figures
 from pytest_pveha.scenario.copy_groups.holds import staggered_starts
 from pytest_pveha.sim.world.guest_needs import GuestNeeds
 from tests.support import whole_run
@@ -351,6 +353,13 @@ def test_needed_guests_that_dont_fit_together_join_in_turns():
         "vm:102": (["vm:101", "vm:104"], None, None),
         "vm:105": (["vm:106"], None, None),
     }
+    copies = [line.data["params"] for line in outcome.journal if line.kind == "fault.plan"]
+    numbers = [copy["copy"] for copy in copies]
+    with_own_number = {copy["sid"] for copy in copies if numbers.count(copy["copy"]) == 1} & found.keys()
+    assert with_own_number == {"vm:101", "vm:102"}
+    compared = figures(gather(outcome.journal), (), ())
+    for task in (RESTORE_TASK, START_TASK):  # another copy's task would raise a false alarm in a later run
+        assert {figure.sample.subject for figure in compared if figure.sample.of == task} == with_own_number
 
 
 @pytest.mark.slow
