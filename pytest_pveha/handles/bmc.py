@@ -10,6 +10,7 @@ from pytest_pveha.handles.wire.bmc import (
     NodeCommands,
     PowerCommand,
     PowerReading,
+    ReadsPower,
     SelEntry,
     is_busy,
 )
@@ -31,6 +32,7 @@ __all__ = [
     "PowerCommand",
     "PowerOnly",
     "PowerReading",
+    "ReadsPower",
     "SelEntry",
     "is_busy",
     "sockets",

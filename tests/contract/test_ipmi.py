@@ -123,6 +123,7 @@ def test_power_off_and_on(target: Target) -> None:
             bmc.set_power(command, clock.deadline(AMPLE))  # type: ignore[arg-type]
             first = bmc.power_state(clock.deadline(AMPLE))
             second = bmc.fresh_power_state(clock.deadline(AMPLE))
+            assert bmc.power_state() == command
             assert (first.on, second.on) == (on, on)
             assert (first.via, second.via) == ("IPMI session", "new IPMI session")
             assert before <= first.asked_at <= first.answered_at <= second.asked_at <= second.answered_at <= clock.now()

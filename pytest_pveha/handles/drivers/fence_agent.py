@@ -18,7 +18,7 @@ from pydantic import BeforeValidator, Field, WithJsonSchema, model_validator
 from pytest_pveha.base.clock import Clock, Deadline
 from pytest_pveha.base.errors import ProtocolError, SiteError, Unreachable
 from pytest_pveha.base.site_commands import CommandEnd, run_command
-from pytest_pveha.handles.bmc import NOT_INSTALLED, Bmc, NodeCommands, PowerCommand, PowerOnly, PowerReading
+from pytest_pveha.handles.bmc import NOT_INSTALLED, Bmc, NodeCommands, PowerCommand, PowerOnly, PowerReading, ReadsPower
 from pytest_pveha.handles.driver import BmcDriver, Place
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.wire import redaction, transcript
@@ -149,7 +149,7 @@ class FenceAgent(BmcDriver):
         return AgentPower(place.node, self.agent, self.plug, options, sources, self.timeout, place.clock)
 
 
-class AgentPower(PowerOnly):
+class AgentPower(PowerOnly, ReadsPower):
     """The power of one node. Each question and each command starts the agent anew.
 
     Args:
@@ -179,7 +179,7 @@ class AgentPower(PowerOnly):
         self._metadata_checked = False
         """Whether we have compared our actions and options with those that the agent lists."""
 
-    def power_state(self, deadline: Deadline) -> PowerReading:
+    def _read_power(self, deadline: Deadline) -> PowerReading:
         """Return whether the machine has power. With several outlets, it has if any of them is on."""
         self._check_metadata(deadline)
         asked = self._clock.now()
@@ -197,7 +197,7 @@ class AgentPower(PowerOnly):
         not_seen_on = tuple(plug for plug in self._plugs if plug not in powered) if len(self._plugs) > 1 else ()
         return PowerReading(bool(powered), asked, self._clock.now(), self.program, not_seen_on)
 
-    fresh_power_state = power_state
+    fresh_power_state = _read_power
 
     def set_power(self, command: PowerCommand, deadline: Deadline) -> None:
         """Switch each outlet, and return when the agent has seen the new state. Raises the first error at the end.

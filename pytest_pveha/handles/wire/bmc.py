@@ -1,9 +1,10 @@
 """What a BMC says, whatever the protocol."""
 
+from abc import ABC, abstractmethod
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Literal, overload
 
-from pytest_pveha.base.clock import Instant
+from pytest_pveha.base.clock import READ, Clock, Deadline, Instant
 from pytest_pveha.base.errors import ProtocolError, SiteError
 
 PowerCommand = Literal["off", "on", "cycle", "reset", "soft"]
@@ -30,6 +31,25 @@ class PowerReading:
     def wholly_on(self) -> bool:
         """Whether the machine is on, and all its outlets are."""
         return self.on and not self.dark_outlets
+
+
+class ReadsPower(ABC):
+    """Base of our own clients, so that a test can write ``victim.bmc.power_state()``."""
+
+    _clock: Clock
+
+    @abstractmethod
+    def _read_power(self, deadline: Deadline) -> PowerReading: ...
+
+    @overload
+    def power_state(self) -> Literal["on", "off"]: ...
+    @overload
+    def power_state(self, deadline: Deadline) -> PowerReading: ...
+    def power_state(self, deadline: Deadline | None = None) -> Literal["on", "off"] | PowerReading:
+        """Return whether the machine has power: as a word, or with a deadline as a whole reading."""
+        if deadline is not None:
+            return self._read_power(deadline)
+        return "on" if self._read_power(self._clock.deadline(READ)).on else "off"
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,7 +27,15 @@ from pytest_pveha.base import linux
 from pytest_pveha.base.clock import SECOND, Clock, Deadline, Instant
 from pytest_pveha.base.errors import AuthRefused, ProtocolError, SiteError, TimedOut, Unreachable
 from pytest_pveha.handles.wire import ipmi_commands, transcript
-from pytest_pveha.handles.wire.bmc import AfterOutage, BmcAccess, NodeCommands, PowerCommand, PowerReading, SelEntry
+from pytest_pveha.handles.wire.bmc import (
+    AfterOutage,
+    BmcAccess,
+    NodeCommands,
+    PowerCommand,
+    PowerReading,
+    ReadsPower,
+    SelEntry,
+)
 from pytest_pveha.handles.wire.bmc_login import Login, RefusedLogins
 from pytest_pveha.handles.wire.ipmi_commands import CHASSIS, CHASSIS_CONTROL, CHASSIS_STATUS, PRIVILEGES, Ask
 from pytest_pveha.handles.wire.ipmi_words import COMPLETION, LACKS_PRIVILEGE, UNKNOWN, Refused, meaning
@@ -251,7 +259,7 @@ class _Call:
                 raise _Died
 
 
-class IpmiBmc:
+class IpmiBmc(ReadsPower):
     """A BMC that speaks IPMI 2.0 (RMCP+).
 
     Every method raises Unreachable (a request took too long), AuthRefused (user, password or privilege) or
@@ -320,7 +328,7 @@ class IpmiBmc:
             secret=self._login.password(),
         )
 
-    def power_state(self, deadline: Deadline) -> PowerReading:
+    def _read_power(self, deadline: Deadline) -> PowerReading:
         """Return the power state, read over the session that is kept open."""
         return self._power(deadline, fresh=False)
 

@@ -41,6 +41,7 @@ from pytest_pveha.handles.wire.bmc import (
     NodeCommands,
     PowerCommand,
     PowerReading,
+    ReadsPower,
     SelEntry,
     override,
 )
@@ -116,7 +117,7 @@ _MAYBE_CARRIED_OUT = "; the power command may have been carried out: read the po
 _Document = dict[str, Any]
 
 
-class RedfishBmc:
+class RedfishBmc(ReadsPower):
     """One machine behind a Redfish service.
 
     Every method raises Unreachable (a request took too long), AuthRefused (certificate, user, password or privilege)
@@ -157,7 +158,7 @@ class RedfishBmc:
     def __repr__(self) -> str:
         return f"RedfishBmc({self.address.host}:{self.address.port})"
 
-    def power_state(self, deadline: Deadline) -> PowerReading:
+    def _read_power(self, deadline: Deadline) -> PowerReading:
         """Return the power state. On its way on or off a machine counts as on: it has power, so it may live."""
         return self._reading(deadline, fresh=False)
 
