@@ -51,6 +51,8 @@ class GuestShells:
                 return 0, f"{world.points.ask('guest_name', guest.name, guest)}\n", ""
             case ["cat", "/etc/os-release"]:
                 return 0, _OS_RELEASE, ""
+            case ["cat", *_, "/proc/sys/kernel/random/boot_id" as path]:
+                return guest_programs.run(world, guest, ["cat", path])
             case ["test", "-d", "/run/systemd/system/"] | ["true"]:
                 return 0, "", ""
             case ["command", "-v", program] if program in ("command", *guest_programs.LINUX):
