@@ -6,7 +6,7 @@ Runs, records and ``pveha compare`` all ask this one class. Method: contributing
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from pytest_pveha.results.comparison.noise import TOLERANCES, WORST_FIRST, State, has_recovered, state_of
+from pytest_pveha.results.comparison.noise import TIMERS, TOLERANCES, WORST_FIRST, State, has_recovered, state_of
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.figures import DOWNTIME, Figure, typical, with_alike_test_guests
 from pytest_pveha.results.history.samples import Sample
@@ -104,7 +104,8 @@ class Yardstick:
             return compared._replace(state="watch")
         self._newest[key] = compared
         if compared.state == "better" and compared.before and compared.before.run.software != now.run.software:
-            alike = []  # or the slow times before this update would excuse the next one
+            # otherwise the slow times before this update would excuse the next one
+            alike = [earlier for earlier in alike if _may_be_of_another_node(earlier, now)]
         if may_be_usual and compared.state != "worse":
             self._usual[key] = [*alike, now][-RECENT:]
         return compared
@@ -116,6 +117,15 @@ class Yardstick:
             if compared.now.sample.subject in former:
                 del self._newest[key]
                 self._usual.pop(key, None)
+
+
+def _may_be_of_another_node(earlier: Measurement, now: Measurement) -> bool:
+    """Return whether it is a phase of HA, and the newer run hasn't lost all nodes that the earlier one did."""
+    return (now.sample.of, now.sample.subject) in TIMERS and not _lost_nodes(earlier.run) <= _lost_nodes(now.run)
+
+
+def _lost_nodes(run: HistoryEntry) -> set[str]:
+    return {node for node, verdict in run.nodes.items() if verdict == Outcome.ACCEPTED}
 
 
 def _compared(now: Measurement, usual: Sequence[Measurement]) -> Compared:

@@ -37,6 +37,15 @@ def test_what_an_update_has_made_faster_is_usual_from_then_on(version: str, foun
     assert worse(first, run(2, figure(12), software={"qemu-server": version}), run(3, figure(40))) == found
 
 
+@pytest.mark.parametrize(("lost_next", "found"), [("pve1", []), ("pve2", [("r2", "r3")])])
+def test_a_faster_fence_says_nothing_about_another_node(lost_next: str, found: list[tuple[str, str]]) -> None:
+    def fenced(number: int, seconds: float, node: str) -> HistoryEntry:
+        nodes = {"pve1": "not proven", "pve2": "not proven", node: "accepted"}
+        return run(number, figure(seconds, FENCING, OTHER), nodes=nodes, software={"pve-manager": str(min(number, 2))})
+
+    assert worse(fenced(1, 158, "pve2"), fenced(2, 127, lost_next), fenced(3, 157, "pve2")) == found
+
+
 def test_later_runs_are_compared_with_accepted_figures() -> None:
     assert worse(*SLOWED, accepted=("02",)) == worse(*SLOWED, run(3, figure(101)), accepted=("02",)) == []
     assert worse(*SLOWED, run(3, figure(130)), accepted=("02",)) == [("r2", "r3")]
