@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import zip_longest
 from typing import NamedTuple
 
-from pytest_pveha.judge.guest_history import stayed_put
+from pytest_pveha.judge.guest_history import starts, stayed_put
 from pytest_pveha.judge.intervals import Span, ValuePeriod
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.logbook.kinds import NEVER, BootLine
@@ -33,7 +33,10 @@ def services_back(test: TestFacts, sid: str) -> list[ServicesBack]:
     for begin, following in zip_longest(begins, begins[1:]):
         end = following or NEVER
         boot = next((line for line in boots if begin <= line.at < end), None)
-        crashes.append(ServicesBack((begin, end), _bounds(boot)))
+        earliest, latest = _bounds(boot)
+        # after a second start, as for a failback, we can't tell whether it has served for a moment before
+        has_started_twice = sum(begin <= low < earliest for low, _ in starts(test, sid)) > 1
+        crashes.append(ServicesBack((begin, end), (0 if has_started_twice else earliest, latest)))
     return crashes
 
 
