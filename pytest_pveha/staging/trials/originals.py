@@ -1,6 +1,6 @@
 """The production guests that a test guest can resemble, and the nodes on which they may have to boot."""
 
-from collections.abc import Hashable, Iterable, Iterator
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from pytest_pveha.handles.guests.guest_devices import hardware
@@ -35,7 +35,7 @@ def originals(survey: TrialSurvey, sids: Iterable[str]) -> tuple[list[Production
     resembled = []
     reasons = {}
     for sid in sids:
-        kind = kind_of(survey.production[sid])
+        kind = _kind_of(survey, survey.production[sid])
         emulated = survey.production[sid].get("kvm") == "0"
         missing_parts = survey.without - {"kvm"} if emulated else survey.without
         if kind is None:
@@ -49,6 +49,17 @@ def originals(survey: TrialSurvey, sids: Iterable[str]) -> tuple[list[Production
         else:
             reasons[sid] = "none of its nodes can have a test guest on its storage"
     return resembled, reasons
+
+
+def _kind_of(survey: TrialSurvey, config: Mapping[str, str]) -> Kind | None:
+    """A bare LUN has no room for a test guest, so that gets the VM's hardware on another shared storage."""
+    kind = kind_of(config)
+    defined = survey.defined
+    if not isinstance(kind, VmKind) or kind.storage not in defined or defined[kind.storage].allocates:
+        return kind
+    shared = [one for one in defined.values() if one.shared and one.allocates and "images" in one.content]
+    everywhere = sorted(one.name for one in shared if all(map(one.on, survey.nodes)))
+    return kind.all_on(everywhere[0]) if everywhere else kind
 
 
 def with_replication(survey: TrialSurvey, original: ProductionGuest) -> ProductionGuest:
@@ -92,7 +103,7 @@ def kinds_in_use(survey: TrialSurvey) -> dict[str, Kind]:
     """Return each kind that a trial could derive from any guest, running or not, by its name in the results."""
     kinds: list[Kind] = [VmKind(name) for name in survey.defined]
     for config in survey.configured.values():
-        if kind := kind_of(config):
+        if kind := _kind_of(survey, config):
             kinds += [kind, as_replicated(config, kind), kind.for_backup]
             kinds += [_only_to_boot(survey, kind, node) for node in survey.nodes]
     return {str(kind): kind for kind in kinds}
