@@ -264,7 +264,7 @@ def _gaps(survey: TrialSurvey, production: Sequence[ProductionGuest], models: Se
         for part in never_copied(config, original.kind):
             yield _Gap(original.sid, part, "no test guest can have that")
         for storage in sorted(other_storages(config, original.kind) - tried_storages):
-            yield _Gap(original.sid, f"the disks on {storage}", "test guests copy only the boot disk")
+            yield _Gap(original.sid, f"the disks on {storage}", "no test guest has a disk there")
         if original.kind.needs_bridge and original.sid in sids_without_bridge:
             yield _Gap(original.sid, "the bridged NIC", "the nodes have no bridge in common with the same MTU")
 
