@@ -22,9 +22,14 @@ class LeaseServers:
         return self._told_by(sid) or set[DhcpServer]().union(*map(self._of_network, networks))
 
     def _of_network(self, network: str) -> set[DhcpServer]:
-        guests = self._observer.outlook.guests
-        only_there = [sid for sid, guest in guests.items() if guest.links == [network]]
-        return next(filter(None, map(self._told_by, only_there)), set())
+        """Ask all its guests, because one may have kept the lease of a former server."""
+        cluster = self._observer.site.cluster
+        servers: set[DhcpServer] = set()
+        for sid, row in sorted(cluster.guests().items()):
+            with suppress(SiteError):  # it has just moved or gone
+                if row.status == "running" and cluster.hardware(sid, row.node).networks == {network}:
+                    servers |= self._told_by(sid)
+        return servers
 
     def _told_by(self, sid: str) -> set[DhcpServer]:
         if sid not in self._told:

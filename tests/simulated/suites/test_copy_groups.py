@@ -540,11 +540,13 @@ def test_a_protected_guest_isnt_restored_for_a_copy_that_needs_it():
 def test_a_copy_that_takes_a_lease_names_the_guest_that_gives_its_original_one(monkeypatch):
     monkeypatch.setattr(AddressOwners, "_macs_behind", lambda *_: frozenset())  # no node is in the guests' subnet
     outcome = restored(
-        guest("vm:101", dhcp_server="vm:110"),
+        guest("vm:100", dhcp_server="192.0.2.1"),
+        guest("vm:101", "pve3", dhcp_server="vm:110", ha=False),
+        guest("vm:105", dhcp_server="vm:110", vlan=30),
         guest("vm:102", dhcp_server="vm:110", agent=False, services=[{"port": 443}]),
         guest("ct:103", dhcp_server="192.0.2.1", vlan=20),
         guest("ct:104"),
         guest("vm:110", "pve2", ha=False, agent=False),
     )
     leased_by = {sid: group.get("leased_by") for sid, group in groups(outcome).items()}
-    assert leased_by == {"vm:101": ["vm:110"], "vm:102": ["vm:110"], "ct:103": None, "ct:104": None}
+    assert leased_by == {"vm:100": None, "vm:102": ["vm:110"], "ct:103": None, "ct:104": None, "vm:105": ["vm:110"]}
