@@ -1,17 +1,17 @@
 """The fixture ``bmc``: a node's BMC, whatever its driver."""
 
-from typing import Any, Literal, overload
+from typing import Any
 
 import pytest
 
 from pytest_pveha.base.clock import READ, Clock, Deadline
-from pytest_pveha.handles.bmc import AfterOutage, Bmc, PowerOnly, PowerReading, SelEntry
+from pytest_pveha.handles.bmc import AfterOutage, Bmc, PowerOnly, PowerReading, ReadsPower, SelEntry
 
 _WHOLE_LOG = 120.0
 """Seconds for the event log: IPMI needs one request for each entry."""
 
 
-class NodeBmc:
+class NodeBmc(ReadsPower):
     """A node's BMC, for reading. A call with a deadline returns what the driver does."""
 
     def __init__(self, node: str, driver: Bmc, clock: Clock) -> None:
@@ -26,15 +26,8 @@ class NodeBmc:
         # The test must call set_power itself: run/direct_changes.py lets calls from this package pass.
         return getattr(object.__getattribute__(self, "_driver"), name)
 
-    @overload
-    def power_state(self) -> Literal["on", "off"]: ...
-    @overload
-    def power_state(self, deadline: Deadline) -> PowerReading: ...
-    def power_state(self, deadline: Deadline | None = None) -> Literal["on", "off"] | PowerReading:
-        """Return whether the machine has power."""
-        if deadline is not None:
-            return self._driver.power_state(deadline)
-        return "on" if self._driver.power_state(self._clock.deadline(READ)).on else "off"
+    def _read_power(self, deadline: Deadline) -> PowerReading:
+        return self._driver.power_state(deadline)
 
     def identity(self, deadline: Deadline | None = None) -> dict[str, str]:
         """Return those of ``mac``, ``guid``, ``uuid``, ``serial`` and others that the BMC reports."""

@@ -34,7 +34,7 @@ class PowerReading:
 
 
 class ReadsPower(ABC):
-    """Base of our own clients, so that a test can write ``victim.bmc.power_state()``."""
+    """Without a deadline, ``power_state`` returns "on" or "off", as a user's test expects."""
 
     _clock: Clock
 
@@ -46,7 +46,7 @@ class ReadsPower(ABC):
     @overload
     def power_state(self, deadline: Deadline) -> PowerReading: ...
     def power_state(self, deadline: Deadline | None = None) -> Literal["on", "off"] | PowerReading:
-        """Return whether the machine has power: as a word, or with a deadline as a whole reading."""
+        """Return whether the machine has power."""
         if deadline is not None:
             return self._read_power(deadline)
         return "on" if self._read_power(self._clock.deadline(READ)).on else "off"
