@@ -21,7 +21,7 @@ while True:
         port.send((bytes([255] * 6 + [2] * 6) + tag + bytes([0x88, 0xB5])).ljust(64))
     time.sleep(0.1)
 """
-"""Broadcasts on an interface, without a tag and with each of the further arguments."""
+"""Sends untagged frames on an interface, and tagged ones in each VLAN that follows its name."""
 PRIORITY = 5 << 13
 
 

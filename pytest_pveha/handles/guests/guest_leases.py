@@ -36,7 +36,7 @@ class DhcpServer(NamedTuple):
 
 
 def dhcp_servers(inside: Inside, deadline: Deadline) -> set[DhcpServer]:
-    """Return the guest's servers; none if it has no lease that we can read."""
+    """Return the DHCP servers that the guest's leases name."""
     if inside.is_windows():
         return servers_in(run_program(inside, deadline, "powershell", "-NoProfile", "-Command", _OF_WINDOWS).out)
     return servers_in(run_program(inside, deadline, "/bin/sh", "-c", _OF_LINUX).out)

@@ -125,7 +125,7 @@ class GroupBoot(Shape):
     also_asked: Omitted[Sequence[str]] = ()
     """The guests that it asked for in vain, although it lacked no service that we know of."""
     leased_by: Omitted[Sequence[str]] = ()
-    """The guests from which its original gets its address by DHCP. The copy got one from us at once."""
+    """The guests that are its original's DHCP servers. The copy never waited for them, because we answered it."""
     load: Omitted[BootLoad | None] = None
     """That of its first boot; None if the run booted its copies one at a time."""
     had_less_memory: Omitted[bool] = False

@@ -18,7 +18,7 @@ class LeaseServers:
         self._told: dict[str, set[DhcpServer]] = {}
 
     def of(self, sid: str, networks: Iterable[str]) -> set[DhcpServer]:
-        """Return the servers of a guest that uses DHCP in these networks. If it can't tell us, other guests may."""
+        """Return the guest's DHCP servers. If it names none, ask the other guests of these networks."""
         return self._told_by(sid) or set[DhcpServer]().union(*map(self._of_network, networks))
 
     def _of_network(self, network: str) -> set[DhcpServer]:

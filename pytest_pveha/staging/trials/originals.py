@@ -52,14 +52,16 @@ def originals(survey: TrialSurvey, sids: Iterable[str]) -> tuple[list[Production
 
 
 def _kind_of(survey: TrialSurvey, config: Mapping[str, str]) -> Kind | None:
-    """A bare LUN has no room for a test guest, so that gets the VM's hardware on another shared storage."""
+    """Return the guest's kind. A bare LUN has no room for a test guest, so we use another shared storage."""
     kind = kind_of(config)
     defined = survey.defined
     if not isinstance(kind, VmKind) or kind.storage not in defined or defined[kind.storage].allocates:
         return kind
-    shared = [one for one in defined.values() if one.shared and one.allocates and "images" in one.content]
-    everywhere = sorted(one.name for one in shared if all(map(one.on, survey.nodes)))
-    return kind.all_on(everywhere[0]) if everywhere else kind
+    for name, storage in sorted(defined.items()):
+        takes_vm_disks = storage.allocates and "images" in storage.content
+        if takes_vm_disks and storage.shared and all(storage.on(node) for node in survey.nodes):
+            return kind.all_on(name)
+    return kind
 
 
 def with_replication(survey: TrialSurvey, original: ProductionGuest) -> ProductionGuest:
